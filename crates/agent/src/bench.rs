@@ -3,11 +3,17 @@
 mod agent;
 mod aggregate;
 mod bound;
+mod child;
+mod client;
+mod comparison;
 mod events;
 mod kv;
 mod loopback;
 mod overlay;
+mod requests;
 mod ring;
+mod serf;
+mod simulated;
 mod sockets;
 mod speed;
 mod state;
@@ -27,6 +33,10 @@ pub(crate) fn run(command: Bench, format: Format) -> Result<ExitCode> {
         eprintln!("bruit: warning: this build is not optimised, so its times are not representative; build with --release");
     }
     match command {
+        Bench::Serf(options) => serf::serf(&options, format),
+        Bench::Requests(options) => requests::requests(&options, format),
+        Bench::Stack(options) => Ok(simulated::stack(&options, format)),
+        Bench::Scale(options) => Ok(simulated::scale(&options, format)),
         Bench::Cluster(options) => cluster(&options, format),
         Bench::Agent(options) => agent::agent(&options, format),
         Bench::Events(options) => events::events(&options, format),
@@ -98,8 +108,23 @@ fn print(figures: &Figures) {
 fn print_spreads(figures: &impl Serialize) {
     let value = serde_json::to_value(figures).expect("plain data serializes to JSON");
     for (name, spread) in value.as_object().into_iter().flatten() {
-        let Ok(Spread { min, median, max }) = serde_json::from_value(spread.clone()) else { continue };
-        let cell = |x: Option<f64>| x.map_or("never".into(), |x| format!("{x:.1}"));
-        println!("{name:<26} {:>12} {:>12} {:>12}", cell(min), cell(median), cell(max));
+        if let Ok(spread) = serde_json::from_value(spread.clone()) {
+            print_spread(name, spread);
+        }
     }
+}
+
+fn print_spread(name: &str, Spread { min, median, max }: Spread) {
+    println!("{name:<26} {:>12} {:>12} {:>12}", cell(min), cell(median), cell(max));
+}
+
+/// Formats a measurement. `None` stands for a timeout.
+fn cell(value: Option<f64>) -> String {
+    value.map_or("never".into(), |value| format!("{value:.1}"))
+}
+
+/// Returns the given percentile of `all`, which it sorts.
+fn percentile(all: &mut [f64], percent: usize) -> f64 {
+    all.sort_by(f64::total_cmp);
+    all.get((all.len() * percent / 100).min(all.len().saturating_sub(1))).copied().unwrap_or(f64::NAN)
 }

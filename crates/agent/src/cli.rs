@@ -18,7 +18,8 @@ use std::time::Duration;
 pub(crate) use aggregate::{AggregateCommand, FilterOptions, QueryOptions};
 pub(crate) use bench::{
     AggregateOptions, Bench, BenchAgentOptions, BenchEventsOptions, ClusterOptions, KvBenchOptions, LabOptions, LabProtocol,
-    OverlayBenchOptions, RingBenchOptions, StateDetector, StateOptions,
+    NetworkOptions, OverlayBenchOptions, RequestsOptions, RingBenchOptions, ScaleOptions, SerfOptions, StackOptions,
+    StateDetector, StateOptions,
 };
 pub(crate) use kv::{AckOptions, KvCommand, WriteOptions};
 pub(crate) use lab::{

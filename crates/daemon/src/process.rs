@@ -8,10 +8,19 @@ use std::time::Duration;
 
 /// Returns the user and system CPU time of this process. Linux only.
 pub fn cpu() -> Result<Duration> {
-    let stat = read_to_string("/proc/self/stat").context("CPU time can only be measured on Linux")?;
+    cpu_in("/proc/self/stat")
+}
+
+/// Returns the user and system CPU time of a process, including that of threads that have ended. Linux only.
+pub fn cpu_of(process: u32) -> Result<Duration> {
+    cpu_in(&format!("/proc/{process}/stat"))
+}
+
+fn cpu_in(path: &str) -> Result<Duration> {
+    let stat = read_to_string(path).context("CPU time can only be measured on Linux")?;
     // The process name is in parentheses and may contain any character.
     let fields: Vec<&str> = stat.rsplit(')').next().unwrap_or_default().split_whitespace().collect();
-    let ticks = |i: usize| fields.get(i).and_then(|f| f.parse::<u64>().ok()).context("cannot parse /proc/self/stat");
+    let ticks = |i: usize| fields.get(i).and_then(|f| f.parse::<u64>().ok()).with_context(|| format!("cannot parse {path}"));
     // Fields 14 and 15 of proc(5); the first two are before the parenthesis.
     Ok(Duration::from_millis((ticks(11)? + ticks(12)?) * 1000 / clock_ticks_per_second()))
 }
@@ -98,6 +107,12 @@ pub fn memory_mib(process: u32) -> Result<(f64, f64)> {
     let text = read_to_string(format!("/proc/{process}/smaps_rollup")).context("memory can only be measured on Linux")?;
     let mib = |name| anyhow::Ok(field(&text, name)? as f64 / 1024.0);
     Ok((mib("Rss:")?, mib("Anonymous:")?))
+}
+
+/// Returns the proportional set size of a process, in MiB: a shared page is divided among its users. Linux only.
+pub fn proportional_mib(process: u32) -> Result<f64> {
+    let text = read_to_string(format!("/proc/{process}/smaps_rollup")).context("memory can only be measured on Linux")?;
+    Ok(field(&text, "Pss:")? as f64 / 1024.0)
 }
 
 #[cfg(all(test, target_os = "linux"))]

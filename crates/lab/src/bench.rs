@@ -1,12 +1,18 @@
-//! Measures the traffic and latency of a simulated cluster: `bruit bench cluster --virtual`.
+//! Benchmarks in virtual time. This module measures library nodes, for `bruit bench cluster --virtual`; [`stack`] and [`scale`]
+//! measure agents.
 
+mod agents;
 pub mod aggregate;
 pub mod beside;
+mod breakdown;
 mod figures;
 pub mod push;
 pub mod quiet;
 pub mod ring;
+mod sample;
+pub mod scale;
 mod soak;
+pub mod stack;
 pub mod state;
 mod trial;
 
@@ -17,6 +23,7 @@ use bruit_stacks::{CoreConfig, Full};
 use std::sync::Arc;
 
 pub use figures::{Figures, Spread, Trial};
+pub use sample::{Sample, Summary};
 pub use soak::{Soak, soak};
 
 /// The parameters of the cluster benchmark.

@@ -1,16 +1,14 @@
 //! `bruit bench agent`: measures an agent process's resource use when idle, and its response times in a large cluster.
 
-mod child;
-mod client;
-
 use super::bound::Bound;
+use super::child::{Child, Workspace};
+use super::client::{ApiClient, Subscriber};
+use super::percentile;
 use crate::cli::{BenchAgentOptions, Format};
 use crate::output::{self, progress};
 use anyhow::{Context, Result, bail};
 use bruit::{Node, Profile};
 use bruit_daemon::process;
-use child::Child;
-use client::{ApiClient, Subscriber};
 use indicatif::ProgressBar;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -20,6 +18,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
+const NAME: &str = "bench";
 /// The size of the idle agent's cluster, including the agent.
 const IDLE_CLUSTER_SIZE: u16 = 5;
 /// The time for traffic to subside after a join.
@@ -33,8 +32,8 @@ const CLIENTS: usize = 4;
 const SUBSCRIBERS: usize = 100;
 /// The number of events that are sent to the subscribers, one at a time.
 const EVENTS: usize = 100;
-/// The bounds on an idle agent's resident and anonymous memory, in MiB.
-const BOUNDS_MIB: (f64, f64) = (10.0, 4.0);
+/// The bound on an idle agent's anonymous memory, in MiB. The rest of its resident memory is the mapped executable.
+const MAX_ANONYMOUS_MIB: f64 = 4.0;
 const STEPS: u64 = 6;
 
 #[derive(Serialize)]
@@ -72,21 +71,17 @@ struct Busy {
 pub(crate) fn agent(options: &BenchAgentOptions, format: Format) -> Result<ExitCode> {
     bruit_http::raise_descriptors();
     let bar = progress(STEPS, "steps");
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let figures = runtime.block_on(measure(options, &bar))?;
+    let figures = super::child::interruptible(measure(options, &bar))?;
     bar.finish_and_clear();
-    let bounds = [
-        Bound::new("resident MiB of an idle agent", Some(figures.idle.rss_mib), BOUNDS_MIB.0),
-        Bound::new("anonymous MiB of an idle agent", Some(figures.idle.anonymous_mib), BOUNDS_MIB.1),
-    ];
+    let bound = Bound::new("anonymous MiB of an idle agent", Some(figures.idle.anonymous_mib), MAX_ANONYMOUS_MIB);
     match format {
         Format::Json => output::json(&figures),
         Format::Text => {
             print(&figures)?;
-            bounds.iter().for_each(Bound::print);
+            bound.print();
         }
     }
-    Ok(output::exit_code(bounds.iter().all(|bound| bound.kept)))
+    Ok(output::exit_code(bound.kept))
 }
 
 async fn measure(options: &BenchAgentOptions, bar: &ProgressBar) -> Result<Figures> {
@@ -136,12 +131,12 @@ async fn wait_until_converged(nodes: &[Node]) -> Result<()> {
 }
 
 /// Starts an agent that joins `nodes`. Returns it with the time that the join took, in milliseconds.
-async fn start_agent(nodes: &[Node]) -> Result<(Child, f64)> {
-    let start = Instant::now();
-    let child = Child::start("bench", &nodes[0].local_addr().to_string())?;
+async fn start_agent(workspace: &Workspace, nodes: &[Node]) -> Result<(Child, f64)> {
+    let (start, seed) = (Instant::now(), nodes[0].local_addr().to_string());
+    let child = Child::start(workspace.agent(NAME)?.args(["--bind", "127.0.0.1:0", "--join", &seed, "--log", "warn"]))?;
     let converged = async {
         loop {
-            if let Ok(mut api) = ApiClient::connect(child.socket()).await
+            if let Ok(mut api) = ApiClient::connect(&workspace.socket(NAME)).await
                 && let Ok(info) = api.get("/v1/info").await
                 && let Ok(info) = serde_json::from_slice::<Value>(&info)
                 && info["members"]["alive"].as_u64() == Some(nodes.len() as u64 + 1)
@@ -160,7 +155,8 @@ async fn start_agent(nodes: &[Node]) -> Result<(Child, f64)> {
 async fn idle(options: &BenchAgentOptions, bar: &ProgressBar) -> Result<Idle> {
     step(bar, "start");
     let nodes = cluster(IDLE_CLUSTER_SIZE - 1, Profile::Lan).await?;
-    let (child, joined_ms) = start_agent(&nodes).await?;
+    let workspace = Workspace::new()?;
+    let (child, joined_ms) = start_agent(&workspace, &nodes).await?;
     sleep(SETTLE_TIME).await;
     step(bar, "idle");
     let (start, used) = (Instant::now(), process::on_cpu(child.id())?);
@@ -175,14 +171,15 @@ async fn busy(options: &BenchAgentOptions, bar: &ProgressBar) -> Result<Busy> {
     step(bar, "members");
     // The nodes share a few CPUs, so LAN timeouts would cause false suspicions.
     let nodes = cluster(options.members - 1, Profile::Wan).await?;
-    let (child, _) = start_agent(&nodes).await?;
+    let workspace = Workspace::new()?;
+    let (child, _) = start_agent(&workspace, &nodes).await?;
     sleep(SETTLE_TIME).await;
     let (rss_mib, anonymous_mib) = process::memory_mib(child.id())?;
     step(bar, "requests");
-    let (mut latencies, answer_bytes) = measure_requests(&child, options.asked).await?;
+    let socket = workspace.socket(NAME);
+    let (mut latencies, answer_bytes) = measure_requests(&socket, options.asked).await?;
     step(bar, "streams");
     // Use a separate thread: the members also process the events, which would delay the subscribers.
-    let socket = child.socket().to_owned();
     let mut streamed = tokio::task::spawn_blocking(move || {
         tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(measure_streams(&socket))
     })
@@ -203,11 +200,11 @@ async fn busy(options: &BenchAgentOptions, bar: &ProgressBar) -> Result<Busy> {
 
 /// Requests the member list from concurrent clients in a closed loop. Returns each latency in milliseconds, and the response
 /// size.
-async fn measure_requests(child: &Child, span: Duration) -> Result<(Vec<f64>, usize)> {
+async fn measure_requests(socket: &Path, span: Duration) -> Result<(Vec<f64>, usize)> {
     let end = Instant::now() + span;
     let mut clients = Vec::new();
     for _ in 0..CLIENTS {
-        let mut api = ApiClient::connect(child.socket()).await?;
+        let mut api = ApiClient::connect(socket).await?;
         clients.push(tokio::spawn(async move {
             let (mut latencies, mut size) = (Vec::new(), 0);
             while Instant::now() < end {
@@ -245,11 +242,6 @@ async fn measure_streams(socket: &Path) -> Result<Vec<f64>> {
         latencies.push(start.elapsed().as_secs_f64() * 1e3);
     }
     Ok(latencies)
-}
-
-fn percentile(all: &mut [f64], percent: usize) -> f64 {
-    all.sort_by(f64::total_cmp);
-    all.get((all.len() * percent / 100).min(all.len().saturating_sub(1))).copied().unwrap_or(f64::NAN)
 }
 
 fn print(figures: &Figures) -> Result<()> {

@@ -7,9 +7,25 @@ use std::time::Duration;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Bench {
-    /// Measure join time, idle traffic, event latency and crash detection.
+    /// Compare a cluster of agent processes with a cluster of Serf agents.
     ///
-    /// Runs a cluster on loopback sockets, or in the simulator with --virtual.
+    /// Runs both in turns on loopback, encrypted and persistent, and measures a cold start, idle cost, an event, a joiner and a
+    /// crash. Needs Linux. Without `serf` on the PATH, only bruit is measured.
+    Serf(SerfOptions),
+    /// Compare replicated writes with etcd, and request forwarding with nginx.
+    ///
+    /// Runs real processes on loopback. Needs Linux. `etcd` and `nginx` are skipped if they are not installed.
+    Requests(RequestsOptions),
+    /// Measure the traffic and latency of simulated agents, with all their protocols.
+    Stack(StackOptions),
+    /// Simulate a cold start, a rolling restart and a mass failure of many agents.
+    ///
+    /// Exits 1 if the cluster does not converge, or if a running node is declared dead.
+    Scale(ScaleOptions),
+    /// Measure join time, idle traffic, event latency and crash detection of library nodes.
+    ///
+    /// Runs a cluster on loopback sockets, or in the simulator with --virtual. The nodes have no endpoint state, key-value store
+    /// or aggregates; `bench serf` and `bench stack` measure agents.
     Cluster(ClusterOptions),
     /// Measure the simulator's speed and memory per node.
     Lab(LabOptions),
@@ -35,13 +51,95 @@ pub(crate) enum Bench {
     Ring(RingBenchOptions),
     /// Measure an agent's idle resource use, and its API latency in a large cluster.
     ///
-    /// Exits 1 if the idle agent's memory exceeds its bound.
+    /// Exits 1 if the idle agent's anonymous memory exceeds its bound.
     Agent(BenchAgentOptions),
     /// Check event delivery under a steady load.
     ///
     /// Every agent sends events at a steady rate. Prints how many each one sent, delivered and missed. Exits 1 if an event was
     /// missed or delivered twice.
     Events(BenchEventsOptions),
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct SerfOptions {
+    /// The number of agents in each cluster.
+    #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u16).range(2..=500))]
+    pub(crate) nodes: u16,
+    /// The number of trials of each system.
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
+    pub(crate) trials: u32,
+    /// How long to measure the idle cluster. With 64 nodes, Serf's traffic has a period of 60s.
+    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = humantime::parse_duration)]
+    pub(crate) idle: Duration,
+    /// The number of events in a trial, of which the median is reported.
+    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
+    pub(crate) events: u32,
+    /// Set by the command itself, when it has restarted in a private network namespace.
+    #[arg(long, hide = true)]
+    pub(crate) isolated: bool,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct RequestsOptions {
+    /// The number of trials of each system.
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
+    pub(crate) trials: u32,
+    /// How long to send each kind of request in a trial.
+    #[arg(long = "for", value_name = "TIME", default_value = "2s", value_parser = humantime::parse_duration)]
+    pub(crate) span: Duration,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct NetworkOptions {
+    /// The mean round-trip time between nodes.
+    #[arg(long, value_name = "TIME", default_value = "2500us", value_parser = round_trip)]
+    pub(crate) rtt: Duration,
+    /// The packet loss, in percent. Datagrams are dropped, and streams are delayed.
+    #[arg(long, default_value = "0", value_parser = percent)]
+    pub(crate) loss: Ppm,
+}
+
+fn round_trip(text: &str) -> Result<Duration, String> {
+    let rtt = humantime::parse_duration(text).map_err(|error| error.to_string())?;
+    let is_valid = (Duration::from_millis(2)..=Duration::from_secs(10)).contains(&rtt);
+    if is_valid { Ok(rtt) } else { Err("expected a duration from 2ms to 10s".into()) }
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct StackOptions {
+    /// The number of agents.
+    #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u32).range(3..=5_000))]
+    pub(crate) nodes: u32,
+    #[command(flatten)]
+    pub(crate) network: NetworkOptions,
+    /// The sizes of the values to write to the key-value store, in bytes.
+    #[arg(long, value_name = "SIZE,..", value_delimiter = ',', default_value = "100,1100,2000")]
+    #[arg(value_parser = clap::value_parser!(u32).range(..=1 << 20))]
+    pub(crate) values: Vec<u32>,
+    /// The number of events that random agents send at 1,000 per second. 0 skips this step, the slowest in a large cluster.
+    #[arg(long, default_value_t = 2_000)]
+    pub(crate) events: u32,
+    /// The number of trials.
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
+    pub(crate) trials: u32,
+    /// The first trial's seed.
+    #[arg(long, default_value_t = 1)]
+    pub(crate) seed: u64,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct ScaleOptions {
+    /// The number of agents. Time and memory grow with its square: 2000 agents need about 12 GB.
+    #[arg(long, default_value_t = 2_000, value_parser = clap::value_parser!(u32).range(3..=10_000))]
+    pub(crate) nodes: u32,
+    /// The number of groups in which the agents restart.
+    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(2..))]
+    pub(crate) batches: u32,
+    #[command(flatten)]
+    pub(crate) network: NetworkOptions,
+    /// The random seed.
+    #[arg(long, default_value_t = 1)]
+    pub(crate) seed: u64,
 }
 
 #[derive(Args, Debug)]

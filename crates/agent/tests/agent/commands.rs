@@ -141,7 +141,7 @@ fn agent_bench_reports_members_and_missed_bounds() {
     let output = text(&out.stdout);
     assert_exit(&out, output.contains("MISSED").into());
     assert!(output.lines().any(|line| line.split_whitespace().eq(["members", "20.00"])), "{output}");
-    assert_eq!(output.matches("MiB of an idle agent").count(), 2, "{output}");
+    assert_eq!(output.matches("anonymous MiB of an idle agent").count(), 1, "{output}");
 }
 
 #[test]

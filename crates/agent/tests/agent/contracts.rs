@@ -37,6 +37,8 @@ const EXAMPLES: &[(&str, &str)] = &[
     ("demo", "--nodes 3 --play --http 127.0.0.1:0"),
     ("decode", "packets.hex"),
     ("completion", "bash"),
+    ("bench stack", "--nodes 3 --events 0"),
+    ("bench scale", "--nodes 3"),
     ("bench cluster", "--virtual --nodes 3"),
     ("bench lab", "--protocol swim --nodes 2 --span 1s"),
     ("bench state", "--virtual --nodes 2"),
@@ -56,8 +58,18 @@ const EXAMPLES: &[(&str, &str)] = &[
 const ENDLESS: &[&str] = &["monitor", "state watch", "agg watch", "kv watch", "demo", "lab serve"];
 /// Commands whose output is not checked here. An agent prints nothing, `kv merge` needs two databases, `leave` comes last, and
 /// the others take seconds even at their smallest.
-const NOT_RUN: &[&str] =
-    &["agent", "kv merge", "leave", "bench agent", "bench aggregate", "bench kv", "bench ring", "lab article"];
+const NOT_RUN: &[&str] = &[
+    "agent",
+    "kv merge",
+    "leave",
+    "bench agent",
+    "bench aggregate",
+    "bench kv",
+    "bench requests",
+    "bench ring",
+    "bench serf",
+    "lab article",
+];
 
 /// A command that can be run, and its help text.
 struct Leaf {

@@ -5,6 +5,7 @@
 
 mod aggregate;
 mod api;
+mod bench;
 mod browser;
 mod commands;
 mod contracts;

@@ -1,14 +1,26 @@
-//! HTTP clients with persistent connections.
+//! HTTP clients with persistent connections, and a server for them.
 
 use anyhow::{Context, Result, bail};
+use axum::Router;
+use axum::serve::ListenerExt;
+use bruit::ring::forward::KEY_HEADER;
 use http_body_util::{BodyExt, Full};
 use hyper::body::{Bytes, Incoming};
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper::{Request, header};
 use hyper_util::rt::TokioIo;
 use serde_json::Value;
+use std::net::SocketAddr;
 use std::path::Path;
-use tokio::net::UnixStream;
+use tokio::net::{TcpListener, TcpStream, UnixStream};
+
+/// Serves `router` on a free loopback port until the runtime ends.
+pub(super) async fn serve(router: Router) -> Result<SocketAddr> {
+    let listener = TcpListener::bind("127.0.0.1:0").await?;
+    let address = listener.local_addr()?;
+    tokio::spawn(axum::serve(listener.tap_io(|stream| _ = stream.set_nodelay(true)), router).into_future());
+    Ok(address)
+}
 
 /// A client that sends successive requests on one connection.
 pub(super) struct ApiClient(SendRequest<Full<Bytes>>);
@@ -16,6 +28,14 @@ pub(super) struct ApiClient(SendRequest<Full<Bytes>>);
 impl ApiClient {
     pub(super) async fn connect(socket: &Path) -> Result<ApiClient> {
         let (sender, connection) = http1::handshake(TokioIo::new(UnixStream::connect(socket).await?)).await?;
+        tokio::spawn(connection);
+        Ok(ApiClient(sender))
+    }
+
+    pub(super) async fn connect_tcp(address: SocketAddr) -> Result<ApiClient> {
+        let stream = TcpStream::connect(address).await?;
+        stream.set_nodelay(true)?;
+        let (sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
         tokio::spawn(connection);
         Ok(ApiClient(sender))
     }
@@ -28,7 +48,8 @@ impl ApiClient {
         self.send("POST", path, body.to_string().into()).await
     }
 
-    async fn send(&mut self, method: &str, path: &str, body: Bytes) -> Result<Bytes> {
+    /// Sends a request, and returns the body of its response. Any status but 200 is an error.
+    pub(super) async fn send(&mut self, method: &str, path: &str, body: Bytes) -> Result<Bytes> {
         let (status, body) = self.open(method, path, body).await?;
         let bytes = body.collect().await?.to_bytes();
         if status != 200 {
@@ -38,7 +59,9 @@ impl ApiClient {
     }
 
     async fn open(&mut self, method: &str, path: &str, body: Bytes) -> Result<(u16, Incoming)> {
-        let request = Request::builder().method(method).uri(path).header(header::HOST, "localhost").body(Full::new(body))?;
+        let request = Request::builder().method(method).uri(path).header(header::HOST, "localhost");
+        // Only a forwarder reads the ring key.
+        let request = request.header(KEY_HEADER, "bench").body(Full::new(body))?;
         self.0.ready().await?;
         let response = self.0.send_request(request).await?;
         Ok((response.status().as_u16(), response.into_body()))

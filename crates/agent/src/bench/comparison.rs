@@ -1,0 +1,76 @@
+//! The measurements of bruit and of another system, side by side.
+
+use super::cell;
+use super::child::find_program;
+use anyhow::{Context, Result};
+use bruit_lab::bench::{Sample, Summary};
+use serde_json::{Map, Value, json};
+use std::path::PathBuf;
+use std::process::Command;
+
+/// An installed program that bruit is compared with.
+pub(super) struct Peer {
+    name: &'static str,
+    pub(super) program: PathBuf,
+    /// The first line that the program prints when it is asked for its version.
+    version: String,
+}
+
+impl Peer {
+    /// Looks for the program `name`. If it is missing, says so and names the Debian package that has it.
+    pub(super) fn find(name: &'static str, package: &str, version_argument: &str) -> Result<Option<Peer>> {
+        let Some(program) = find_program(name) else {
+            eprintln!("bruit: `{name}` is not installed, so bruit is measured without it; Debian's package is `{package}`");
+            return Ok(None);
+        };
+        let out = Command::new(&program).arg(version_argument).output().with_context(|| format!("cannot run `{name}`"))?;
+        let version = String::from_utf8_lossy(&[out.stdout, out.stderr].concat()).lines().next().unwrap_or_default().into();
+        Ok(Some(Peer { name, program, version }))
+    }
+}
+
+/// The trials of bruit, and of the peer if it is installed.
+pub(super) struct Comparison {
+    pub(super) peer: Option<Peer>,
+    pub(super) ours: Vec<Sample>,
+    pub(super) theirs: Vec<Sample>,
+}
+
+impl Comparison {
+    pub(super) fn with(peer: Option<Peer>) -> Comparison {
+        Comparison { peer, ours: Vec::new(), theirs: Vec::new() }
+    }
+
+    /// Returns the number of systems that are measured.
+    pub(super) fn systems(&self) -> u64 {
+        1 + u64::from(self.peer.is_some())
+    }
+
+    /// Returns the spread of each measurement for both systems, and the ratio of their medians.
+    pub(super) fn json(&self) -> Value {
+        let (ours, theirs) = (Summary::of(&self.ours), Summary::of(&self.theirs));
+        let peer = self.peer.as_ref().map(|peer| {
+            let ratios = ours.rows().iter().map(|(name, _)| (name.clone(), json!(ratio(&ours, &theirs, name))));
+            json!({ "name": peer.name, "version": peer.version, "figures": theirs, "ratios": ratios.collect::<Map<_, _>>() })
+        });
+        json!({ "bruit": ours, "peer": peer })
+    }
+
+    /// Prints the medians of both systems and their ratio.
+    pub(super) fn print(&self, title: &str) {
+        let (ours, theirs) = (Summary::of(&self.ours), Summary::of(&self.theirs));
+        let Some(Peer { name: peer, version, .. }) = &self.peer else {
+            println!("{title}\n{:<28} {:>12}", "", "bruit");
+            return ours.rows().iter().for_each(|(name, spread)| println!("{name:<28} {:>12}", cell(spread.median)));
+        };
+        println!("{title}; {peer} reports \"{version}\"\n{:<28} {:>12} {peer:>12} {:>12}", "", "bruit", format!("bruit/{peer}"));
+        for (name, spread) in ours.rows() {
+            let ratio = ratio(&ours, &theirs, name).map_or("-".into(), |ratio| format!("{ratio:.3}"));
+            println!("{name:<28} {:>12} {:>12} {ratio:>12}", cell(spread.median), cell(theirs.median(name)));
+        }
+    }
+}
+
+fn ratio(ours: &Summary, theirs: &Summary, name: &str) -> Option<f64> {
+    Some(ours.median(name)? / theirs.median(name)?).filter(|ratio| ratio.is_finite())
+}

@@ -1,0 +1,125 @@
+//! `bruit bench requests`: compares replicated writes with etcd's, and request forwarding with nginx's.
+//!
+//! All servers are processes on loopback, and receive HTTP/1.1 requests on persistent connections from the same client code.
+
+mod servers;
+
+use super::child::{self, interruptible};
+use super::client::{ApiClient, serve};
+use super::comparison::{Comparison, Peer};
+use super::percentile;
+use crate::cli::{Format, RequestsOptions};
+use crate::output::{self, progress};
+use anyhow::{Context, Result};
+use axum::Router;
+use axum::routing::get;
+use bruit_lab::bench::Sample;
+use futures_util::future::try_join_all;
+use hyper::body::Bytes;
+use indicatif::ProgressBar;
+use serde_json::json;
+use servers::Servers;
+use std::net::SocketAddr;
+use std::process::ExitCode;
+use std::time::Duration;
+use tokio::time::{Instant, timeout};
+
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+/// The number of concurrent clients in the measurements under load.
+const CLIENTS: usize = 64;
+const SMALL_RESPONSE: &[u8] = &[b'x'; 100];
+const LARGE_RESPONSE_SIZE: usize = 1 << 20;
+
+/// The method, path and body of a request.
+type Request = (&'static str, String, Bytes);
+
+/// Runs `bench requests`.
+pub(crate) fn requests(options: &RequestsOptions, format: Format) -> Result<ExitCode> {
+    let mut puts = Comparison::with(Peer::find("etcd", "etcd-server", "--version")?);
+    let mut forwarding = Comparison::with(Peer::find("nginx", "nginx", "-v")?);
+    let bar = progress((puts.systems() + forwarding.systems()) * u64::from(options.trials), "steps");
+    let outcome = interruptible(measure(options, &mut puts, &mut forwarding, &bar));
+    bar.finish_and_clear();
+    outcome?;
+    match format {
+        Format::Json => output::json(&json!({ "trials": options.trials, "put": puts.json(), "forward": forwarding.json() })),
+        Format::Text => {
+            puts.print(&format!("a write to two of three disks, medians of {} trials", options.trials));
+            println!();
+            forwarding.print(&format!("a forwarded request, medians of {} trials", options.trials));
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn measure(options: &RequestsOptions, puts: &mut Comparison, forwarding: &mut Comparison, bar: &ProgressBar) -> Result<()> {
+    let step = |name: &'static str| {
+        bar.set_message(name);
+        bar.inc(1);
+    };
+    let large = Bytes::from(vec![b'x'; LARGE_RESPONSE_SIZE]);
+    let upstream = serve(Router::new().route("/large", get(async move || large)).fallback(async || SMALL_RESPONSE)).await?;
+    for _ in 0..options.trials {
+        step("bruit: put");
+        puts.ours.push(put(&Servers::agents().await?, servers::bruit_put, options.span).await?);
+        if let Some(etcd) = &puts.peer {
+            step("etcd: put");
+            puts.theirs.push(put(&Servers::etcd(&etcd.program).await?, servers::etcd_put, options.span).await?);
+        }
+        step("bruit: forward");
+        forwarding.ours.push(forward(&Servers::forwarder(upstream).await?, options.span).await?);
+        if let Some(nginx) = &forwarding.peer {
+            step("nginx: forward");
+            forwarding.theirs.push(forward(&Servers::nginx(&nginx.program, upstream).await?, options.span).await?);
+        }
+    }
+    Ok(())
+}
+
+async fn put(servers: &Servers, request: fn(u64) -> Request, span: Duration) -> Result<Sample> {
+    let mut load = Load { servers, span, sample: Sample::default() };
+    load.run("put", 1, request).await?;
+    load.run("put_64_clients", CLIENTS, request).await?;
+    Ok(load.sample)
+}
+
+async fn forward(servers: &Servers, span: Duration) -> Result<Sample> {
+    let mut load = Load { servers, span, sample: Sample::default() };
+    load.run("small", 1, |_| ("GET", "/".into(), Bytes::new())).await?;
+    load.run("small_64_clients", CLIENTS, |_| ("GET", "/".into(), Bytes::new())).await?;
+    load.run("large", 1, |_| ("GET", "/large".into(), Bytes::new())).await?;
+    Ok(load.sample)
+}
+
+struct Load<'a> {
+    servers: &'a Servers,
+    span: Duration,
+    sample: Sample,
+}
+
+impl Load<'_> {
+    /// Sends requests from concurrent clients in a closed loop. Records their latency, and the CPU time of all servers.
+    async fn run(&mut self, name: &str, clients: usize, request: fn(u64) -> Request) -> Result<()> {
+        let (cpu_before, end) = (child::cpu(&self.servers.processes)?, Instant::now() + self.span);
+        // Each client of each measurement numbers its requests in its own range.
+        let first = |client| ((clients + client) as u64) << 32;
+        let all = (0..clients).map(|client| run_client(self.servers.address, first(client), request, end));
+        let mut latencies = try_join_all(all).await.with_context(|| format!("cannot measure {name}"))?.concat();
+        let cpu = child::cpu(&self.servers.processes)? - cpu_before;
+        self.sample.record(&format!("{name}_p50_us"), percentile(&mut latencies, 50));
+        self.sample.record(&format!("{name}_p99_us"), percentile(&mut latencies, 99));
+        self.sample.record(&format!("{name}_cpu_us"), cpu.as_micros() as f64 / latencies.len() as f64);
+        Ok(())
+    }
+}
+
+/// Sends requests until `end`, and at least one. Returns their latencies in microseconds.
+async fn run_client(server: SocketAddr, first: u64, request: fn(u64) -> Request, end: Instant) -> Result<Vec<f64>> {
+    let (mut client, mut latencies) = (ApiClient::connect_tcp(server).await?, Vec::new());
+    while latencies.is_empty() || Instant::now() < end {
+        let ((method, path, body), start) = (request(first + latencies.len() as u64), Instant::now());
+        timeout(REQUEST_TIMEOUT, client.send(method, &path, body)).await.context("a request timed out")??;
+        latencies.push(start.elapsed().as_secs_f64() * 1e6);
+    }
+    Ok(latencies)
+}

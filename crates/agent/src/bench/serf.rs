@@ -1,0 +1,161 @@
+//! `bruit bench serf`: runs clusters of agent processes and of Serf agents in turns, and measures both from outside.
+//!
+//! Times come from the agents' logs, traffic from the kernel's counters, and CPU time and memory from `/proc`. No agent is polled.
+
+mod cluster;
+mod meter;
+mod system;
+
+use super::child::{self, find_program, interruptible};
+use super::comparison::{Comparison, Peer};
+use super::percentile;
+use crate::cli::{Format, SerfOptions};
+use crate::output::{self, progress};
+use anyhow::{Context, Result};
+use bruit_daemon::process;
+use bruit_lab::bench::Sample;
+use cluster::Cluster;
+use indicatif::ProgressBar;
+use meter::Usage;
+use std::os::unix::process::CommandExt;
+use std::process::{Command, ExitCode, Stdio};
+use std::time::{Duration, Instant};
+use system::System;
+
+/// The number of steps in a trial.
+const STEPS: u64 = 5;
+
+/// Runs `bench serf`.
+pub(crate) fn serf(options: &SerfOptions, format: Format) -> Result<ExitCode> {
+    if options.idle.is_zero() {
+        output::usage_error("--idle must be above zero");
+    }
+    if !options.isolated {
+        let error = restart_isolated();
+        eprintln!("bruit: warning: no private network namespace, so the traffic of other programs is counted too: {error:#}");
+    }
+    bruit_http::raise_descriptors();
+    let mut comparison = Comparison::with(Peer::find("serf", "serf", "version")?);
+    let bar = progress(STEPS * comparison.systems() * u64::from(options.trials), "steps");
+    let outcome = interruptible(async {
+        for _ in 0..options.trials {
+            comparison.ours.push(trial(System::Bruit, options, &bar).await?);
+            if let Some(serf) = &comparison.peer {
+                comparison.theirs.push(trial(System::serf(&serf.program)?, options, &bar).await?);
+            }
+        }
+        Ok(())
+    });
+    bar.finish_and_clear();
+    outcome?;
+    match format {
+        Format::Json => {
+            let mut report = comparison.json();
+            report["nodes"] = options.nodes.into();
+            report["trials"] = options.trials.into();
+            report["isolated"] = options.isolated.into();
+            output::json(&report);
+        }
+        Format::Text => comparison.print(&format!("{} agents, medians of {} trials", options.nodes, options.trials)),
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Replaces this process with the same command in a new network namespace. Returns only if that is not possible.
+fn restart_isolated() -> anyhow::Error {
+    let prepare = || {
+        let ip = find_program("ip").context("`ip` is not installed")?;
+        let isolated = || {
+            let mut command = Command::new("unshare");
+            command.args(["--map-root-user", "--net", "sh", "-c", r#""$0" link set lo up && exec "$@""#]).arg(&ip);
+            command
+        };
+        let probe = isolated().arg("true").stdin(Stdio::null()).output().context("cannot run `unshare`")?;
+        anyhow::ensure!(probe.status.success(), "{}", String::from_utf8_lossy(&probe.stderr).trim());
+        let mut command = isolated();
+        command.arg(std::env::current_exe()?).args(std::env::args_os().skip(1)).arg("--isolated");
+        Ok(command)
+    };
+    prepare().map_or_else(|error| error, |mut command| command.exec().into())
+}
+
+async fn trial(system: System, options: &SerfOptions, bar: &ProgressBar) -> Result<Sample> {
+    let name = system.name();
+    let step = |step: &str| {
+        bar.set_message(format!("{name}: {step}"));
+        bar.inc(1);
+    };
+    let mut trial = Trial { cluster: Cluster::new(system)?, sample: Sample::default() };
+    let steps = async {
+        step("cold start");
+        trial.cluster.grow(1).await?;
+        let start = trial.join(options.nodes - 1).await?;
+        step("idle");
+        let idle = trial.idle(options.idle).await?;
+        trial.record_join("start", start, &idle);
+        step("joiner");
+        let joiner = trial.join(1).await?;
+        trial.record_join("joiner", joiner, &idle);
+        step("crash");
+        let detected = trial.cluster.kill_one().await?;
+        trial.sample.record("killed_process_ms", detected);
+        step("events");
+        trial.events(options.events, &idle).await
+    };
+    steps.await.with_context(|| format!("cannot measure {name}"))?;
+    trial.sample.record("false_deaths", trial.cluster.false_deaths().into());
+    Ok(trial.sample)
+}
+
+struct Trial {
+    cluster: Cluster,
+    sample: Sample,
+}
+
+impl Trial {
+    /// Starts more agents. Returns the milliseconds until all agents know each other, and the traffic until it is idle again.
+    async fn join(&mut self, agents: u16) -> Result<(f64, Usage)> {
+        let before = self.cluster.meter.read()?;
+        let took = self.cluster.grow(agents).await?;
+        Ok((took, self.cluster.traffic_until_idle(&before).await?))
+    }
+
+    fn record_join(&mut self, step: &str, (took, usage): (f64, Usage), idle: &Usage) {
+        self.sample.record(&format!("{step}_members_ms"), took);
+        self.sample.record(&format!("{step}_bytes"), usage.above(idle, |usage| usage.bytes));
+        self.sample.record(&format!("{step}_packets"), usage.above(idle, |usage| usage.packets));
+        self.sample.record(&format!("{step}_connections"), usage.above(idle, |usage| usage.connections));
+    }
+
+    async fn idle(&mut self, span: Duration) -> Result<Usage> {
+        let Cluster { meter, agents, .. } = &mut self.cluster;
+        let (before, cpu_before) = (meter.read()?, child::cpu(agents)?);
+        meter.sleep(span).await?;
+        let (idle, cpu) = (meter.read()?.since(&before), child::cpu(agents)? - cpu_before);
+        let node_seconds = idle.seconds * agents.len() as f64;
+        let memory: f64 = agents.iter().map(|agent| process::proportional_mib(agent.id())).sum::<Result<f64>>()?;
+        self.sample.record("idle_bytes_per_node_s", idle.bytes / node_seconds);
+        self.sample.record("idle_packets_per_node_s", idle.packets / node_seconds);
+        self.sample.record("idle_cpu_us_per_node_s", cpu.as_micros() as f64 / node_seconds);
+        self.sample.record("idle_pss_mib_per_node", memory / agents.len() as f64);
+        Ok(idle)
+    }
+
+    async fn events(&mut self, events: u32, idle: &Usage) -> Result<()> {
+        self.cluster.log_events().await?;
+        self.cluster.traffic_until_idle(&Usage::default()).await?;
+        let (mut times, mut bytes) = (Vec::new(), Vec::new());
+        for _ in 0..events {
+            let before = self.cluster.meter.read()?;
+            times.push(self.cluster.broadcast().await?);
+            bytes.push(self.cluster.traffic_until_idle(&before).await?.above(idle, Usage::datagram_bytes));
+        }
+        self.sample.record("event_ms", percentile(&mut times, 50));
+        self.sample.record("event_udp_bytes", percentile(&mut bytes, 50));
+        Ok(())
+    }
+}
+
+fn milliseconds(start: Instant, end: Instant) -> f64 {
+    end.saturating_duration_since(start).as_secs_f64() * 1e3
+}

@@ -1,0 +1,133 @@
+//! `bruit bench stack` and `bruit bench scale`: default agents in the simulator.
+
+use super::{cell, print_spread};
+use crate::cli::{Format, NetworkOptions, ScaleOptions, StackOptions};
+use crate::output::{self, progress};
+use bruit_daemon::process;
+use bruit_lab::Links;
+use bruit_lab::bench::scale::{Cluster, Phase};
+use bruit_lab::bench::stack;
+use serde::Serialize;
+use serde_json::json;
+use std::process::ExitCode;
+use std::time::Duration;
+
+/// The memory that a simulated agent needs for each member, in bytes.
+const BYTES_PER_MEMBER: u64 = 3_000;
+
+/// Returns links whose latency varies as much as by default, around half of the round-trip time.
+fn links(options: &NetworkOptions) -> Links {
+    let default = Links::default();
+    let floor_us = (options.rtt.as_micros() as u32 - default.spread_us) / 2;
+    Links { floor_us, loss_ppm: options.loss.0, ..default }
+}
+
+fn describe(options: &NetworkOptions) -> String {
+    format!("round trip {:?}, {} % loss", options.rtt, f64::from(options.loss.0) / 1e4)
+}
+
+/// Returns how many clusters of `nodes` agents fit in free memory. Exits with a usage error if none does.
+fn clusters_that_fit(nodes: u32) -> usize {
+    let Ok(free) = process::free() else { return usize::MAX };
+    let need = u64::from(nodes).pow(2) * BYTES_PER_MEMBER;
+    if need > free {
+        let (need, free) = (need as f64 / 1e9, free as f64 / 1e9);
+        output::usage_error(&format!("{nodes} agents would need about {need:.1} GB of memory, but {free:.1} GB are free"));
+    }
+    (free / need) as usize
+}
+
+/// Runs `bench stack`.
+pub(crate) fn stack(options: &StackOptions, format: Format) -> ExitCode {
+    let &StackOptions { nodes, trials, seed, events, .. } = options;
+    let (links, values) = (links(&options.network), options.values.clone());
+    let threads = output::threads().min(clusters_that_fit(nodes));
+    let bar = progress(stack::STEPS * u64::from(trials), "steps");
+    let summary = stack::measure(&stack::Options { nodes, trials, seed, links, values, events, threads }, &|step| {
+        bar.set_message(step);
+        bar.inc(1);
+    });
+    bar.finish_and_clear();
+    match format {
+        Format::Json => output::json(&json!({ "nodes": nodes, "trials": trials, "figures": summary })),
+        Format::Text => {
+            println!("{nodes} simulated agents, {}, {trials} trials", describe(&options.network));
+            println!("{:<26} {:>12} {:>12} {:>12}", "", "min", "median", "max");
+            summary.rows().iter().for_each(|(name, spread)| print_spread(name, *spread));
+        }
+    }
+    ExitCode::SUCCESS
+}
+
+/// A phase of `bench scale`, with what it cost the simulator. That includes the simulated network and disks.
+#[derive(Serialize)]
+struct Measured {
+    phase: &'static str,
+    #[serde(flatten)]
+    result: Phase,
+    /// The growth of the simulator's peak resident memory since the first phase began, divided by the number of agents.
+    memory_kib_per_node: Option<f64>,
+    cpu_ms_per_node: f64,
+}
+
+impl Measured {
+    fn print(&self) {
+        let Measured { phase, result, .. } = self;
+        println!("{phase}");
+        for (name, value) in [
+            ("running", result.running.to_string()),
+            ("converged_s", cell(result.converged_s)),
+            ("false_deaths", result.false_deaths.to_string()),
+            ("bytes_per_node", format!("{:.0}", result.bytes_per_node)),
+            ("datagrams_per_node", format!("{:.1}", result.datagrams_per_node)),
+            ("connections_per_node", format!("{:.1}", result.connections_per_node)),
+            ("busiest_node_bytes", result.busiest_node_bytes.to_string()),
+            ("idle_bytes_per_node_s", format!("{:.1}", result.idle_bytes_per_node_s)),
+            ("memory_kib_per_node", self.memory_kib_per_node.map_or("unknown".into(), |kib| format!("{kib:.0}"))),
+            ("cpu_ms_per_node", format!("{:.1}", self.cpu_ms_per_node)),
+        ] {
+            println!("  {name:<24} {value:>12}");
+        }
+    }
+}
+
+/// Runs `bench scale`. Exits 1 if a phase did not converge or had false deaths.
+pub(crate) fn scale(options: &ScaleOptions, format: Format) -> ExitCode {
+    clusters_that_fit(options.nodes);
+    if format == Format::Text {
+        println!("{} simulated agents, {}, restarted in {} batches", options.nodes, describe(&options.network), options.batches);
+    }
+    let bar = progress(3, "phases");
+    let (ticking, mut shown) = (bar.clone(), Duration::ZERO);
+    let on_tick = Box::new(move |now: Duration| {
+        if now >= shown + Duration::from_millis(10) {
+            shown = now;
+            ticking.set_message(format!("{:.2} virtual seconds", now.as_secs_f64()));
+        }
+    });
+    let (nodes, baseline) = (f64::from(options.nodes), process::resident().ok());
+    let mut cluster = Cluster::new(options.nodes, options.seed, links(&options.network), on_tick);
+    let mut measure = |phase, run: &dyn Fn(&mut Cluster) -> Phase| {
+        let start = process::cpu_of_thread();
+        let result = run(&mut cluster);
+        let cpu_ms_per_node = (process::cpu_of_thread() - start).as_secs_f64() * 1e3 / nodes;
+        let growth = process::peak().ok().zip(baseline).map(|(peak, baseline)| peak.saturating_sub(baseline));
+        let memory_kib_per_node = growth.map(|bytes| bytes as f64 / 1024.0 / nodes);
+        let measured = Measured { phase, result, memory_kib_per_node, cpu_ms_per_node };
+        if format == Format::Text {
+            bar.suspend(|| measured.print());
+        }
+        bar.inc(1);
+        measured
+    };
+    let phases = [
+        measure("cold start", &Cluster::cold_start),
+        measure("rolling restart", &|cluster| cluster.rolling_restart(options.batches)),
+        measure("loss of a third", &Cluster::lose_third),
+    ];
+    bar.finish_and_clear();
+    if format == Format::Json {
+        output::json(&json!({ "nodes": options.nodes, "batches": options.batches, "phases": phases }));
+    }
+    output::exit_code(phases.iter().all(|phase| phase.result.converged_s.is_some() && phase.result.false_deaths == 0))
+}

@@ -1,0 +1,68 @@
+//! The benchmarks that measure agents, at their smallest sizes. No test asserts a time that depends on the machine.
+
+use crate::debian::{have, run, skipped};
+use crate::share::low_priority;
+use serde_json::Value;
+use std::process::Command;
+
+const BRUIT: &str = env!("CARGO_BIN_EXE_bruit");
+
+/// Runs a benchmark, which must succeed, and returns its report.
+fn report(mut command: Command, arguments: &str) -> Value {
+    let output = run(command.arg("bench").args(arguments.split(' ')).args(["-o", "json"])).unwrap_or_else(|why| panic!("{why}"));
+    serde_json::from_str(&output).expect("one JSON object")
+}
+
+#[track_caller]
+fn assert_positive(figures: &Value, names: &[&str]) {
+    for name in names {
+        assert!(figures[name]["median"].as_f64().is_some_and(|median| median > 0.0), "{name}: {figures}");
+    }
+}
+
+#[test]
+fn stack_bench_completes_every_step() {
+    let figures = &report(low_priority(BRUIT), "stack --nodes 6 --values 100,5000 --events 20")["figures"];
+    assert_positive(figures, &["start_members_ms", "start_state_ms", "start_kv_ms", "start_history_ms", "start_bytes"]);
+    assert_positive(figures, &["start_udp_membership_bytes", "start_tcp_bytes", "idle_bytes_per_node_s", "joiner_bytes"]);
+    assert_positive(figures, &["event_ms", "load_bytes_per_event", "value_100_ms", "killed_process_ms", "silent_host_ms"]);
+    assert!(figures["value_5000_bytes"]["median"].as_f64() >= Some(5.0 * 5000.0), "every other node receives it: {figures}");
+    assert_eq!((&figures["load_missed"]["max"], &figures["false_deaths"]["max"]), (&0.0.into(), &0.0.into()));
+}
+
+#[test]
+fn scale_bench_converges_after_every_phase() {
+    let report = report(low_priority(BRUIT), "scale --nodes 9 --batches 3");
+    let phases = report["phases"].as_array().expect("a list");
+    assert_eq!(phases.iter().map(|phase| &phase["running"]).collect::<Vec<_>>(), [9, 9, 6]);
+    assert!(phases.iter().all(|phase| phase["converged_s"].is_f64() && phase["false_deaths"] == 0), "{report}");
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn serf_bench_measures_both_systems() {
+    // Without a namespace, the traffic of the other tests would keep the counters from ever being idle.
+    let isolation = || run(Command::new("unshare").args(["--map-root-user", "--net", "true"]));
+    if let Err(why) = have(&[("serf", "serf"), ("iproute2", "ip")]).and_then(|()| isolation()) {
+        return skipped("bench serf", &why);
+    }
+    let report = report(Command::new(BRUIT), "serf --nodes 4 --idle 2s --events 1");
+    assert_eq!((&report["isolated"], &report["peer"]["name"]), (&true.into(), &"serf".into()), "{report}");
+    for figures in [&report["bruit"], &report["peer"]["figures"]] {
+        assert_positive(figures, &["start_members_ms", "idle_bytes_per_node_s", "idle_pss_mib_per_node"]);
+        assert_positive(figures, &["event_ms", "joiner_members_ms", "killed_process_ms"]);
+    }
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn requests_bench_measures_all_systems() {
+    if let Err(why) = have(&[("etcd-server", "etcd"), ("nginx-light", "nginx")]) {
+        return skipped("bench requests", &why);
+    }
+    let report = report(Command::new(BRUIT), "requests --trials 1 --for 10ms");
+    for (part, figures) in [("put", ["put_p50_us", "put_64_clients_p50_us"]), ("forward", ["small_p50_us", "large_p50_us"])] {
+        assert_positive(&report[part]["bruit"], &figures);
+        assert_positive(&report[part]["peer"]["figures"], &figures);
+    }
+}

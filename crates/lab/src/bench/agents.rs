@@ -1,0 +1,360 @@
+//! A simulated cluster of default agents: encrypted and persistent, with history, endpoint state, aggregates and the key-value
+//! store. It also performs the tasks that an agent runs outside its protocols, such as recording its join in the history.
+
+use crate::cluster::{encryption_config, full_with, id, name, restore_replica, with_gauge};
+use bruit_kv::{HandoverState, Kv, SyncState};
+use bruit_node::Mode;
+use bruit_proto::{Change, PeerId, Peers};
+use bruit_sim::{Links, ProcessStart, Traffic, World};
+use bruit_stacks::history::{self, Operation};
+use bruit_stacks::{CoreConfig, Event, Full, FullEvent};
+use std::collections::{BTreeSet, VecDeque};
+use std::ops::Range;
+use std::time::Duration;
+
+/// The step of virtual time between two checks, and so the resolution of all measured times.
+pub(super) const TICK: Duration = Duration::from_millis(1);
+/// The time limit for convergence, and for traffic to return to idle.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(300);
+/// The interval at which an agent retries to append to the history.
+const APPEND_RETRY_INTERVAL: Duration = Duration::from_millis(100);
+/// The interval at which an agent checks whether it has reached its seed.
+const SEED_CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// How long a leaving agent waits for the handover of its key-value data.
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(8);
+/// How long a leaving agent waits for a peer to store its history entry.
+const RECORD_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a leaving agent waits for its peers to acknowledge the leave.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The window in which traffic is compared with that of the previous window, while the idle rate is unknown.
+const SETTLE_WINDOW: Duration = Duration::from_secs(10);
+/// The window in which traffic is compared with the idle rate.
+const DRAIN_WINDOW: Duration = Duration::from_secs(2);
+/// Traffic counts as unchanged if it differs by less than this factor.
+const TOLERANCE: f64 = 1.15;
+/// The period of idle traffic: every agent pings its seed once a minute, and agents that started together do so in step.
+const IDLE_PERIOD: Duration = Duration::from_secs(60);
+
+/// A condition on one running node.
+pub(super) type Condition<'a> = &'a dyn Fn(&Agents, u32) -> bool;
+
+/// An amount of traffic, or a rate per second.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Cost {
+    pub(super) bytes: f64,
+    pub(super) datagrams: f64,
+    pub(super) connections: f64,
+}
+
+/// The traffic of all nodes in a span of time. Measured from time zero, it marks the start of a step.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Usage {
+    pub(super) span: Duration,
+    pub(super) traffic: Traffic,
+}
+
+impl Usage {
+    fn rate(&self) -> Cost {
+        let per_second = |count: u64| count as f64 / self.span.as_secs_f64();
+        let Traffic { packets, dials, .. } = self.traffic;
+        Cost { bytes: per_second(self.traffic.bytes()), datagrams: per_second(packets), connections: per_second(dials) }
+    }
+
+    /// Returns the traffic that exceeds the rate `idle`.
+    pub(super) fn above(&self, idle: Cost) -> Cost {
+        let excess = |count: u64, rate: f64| (count as f64 - rate * self.span.as_secs_f64()).max(0.0);
+        Cost {
+            bytes: excess(self.traffic.bytes(), idle.bytes),
+            datagrams: excess(self.traffic.packets, idle.datagrams),
+            connections: excess(self.traffic.dials, idle.connections),
+        }
+    }
+}
+
+/// The time until all nodes agreed on each kind of data, or `None` on timeout.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Convergence {
+    pub(super) members: Option<Duration>,
+    pub(super) state: Option<Duration>,
+    pub(super) kv: Option<Duration>,
+    pub(super) history: Option<Duration>,
+}
+
+impl Convergence {
+    pub(super) fn all(&self) -> Option<Duration> {
+        Some(self.members?.max(self.state?).max(self.kv?).max(self.history?))
+    }
+}
+
+/// What the benchmark has observed of the current process on a host.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Process {
+    /// Whether its join is not in the history yet.
+    is_unrecorded: bool,
+    /// Whether it has not met a peer yet, and must record its join when it does.
+    is_new: bool,
+    /// Whether it has passed its newest history entry to a peer.
+    has_shared_history: bool,
+    /// Whether its graceful leave has ended.
+    is_gone: bool,
+    /// The number of user events that it has delivered.
+    pub(super) delivered: u32,
+}
+
+pub(super) struct Agents {
+    pub(super) world: World<Full>,
+    pub(super) processes: Vec<Process>,
+    /// The hosts that run a process.
+    pub(super) running: BTreeSet<u32>,
+    /// The members that the benchmark has stopped. Declaring them dead is correct.
+    pub(super) stopped: BTreeSet<PeerId>,
+    /// The number of times that a node declared a running node dead.
+    pub(super) false_deaths: u32,
+    /// Called with the virtual time, after each tick.
+    pub(super) on_tick: Box<dyn FnMut(Duration)>,
+    /// The due time, host and operation of each append that the history has refused.
+    appends: VecDeque<(Duration, u32, Operation)>,
+    /// The due time, host and seed of each node that has not reached its seed.
+    seed_checks: VecDeque<(Duration, u32, u32)>,
+}
+
+impl Agents {
+    /// Creates `hosts` hosts, none of them started.
+    pub(super) fn new(hosts: u32, seed: u64, links: Links) -> Agents {
+        let make = |start: ProcessStart<'_>| {
+            let encryption = Some(encryption_config(start.seed, Mode::Require));
+            full_with(&start, &CoreConfig::default(), &name(start.node), encryption, |full| {
+                let mut replica = restore_replica(id(start.node), start.disk);
+                // Only the first process of the cluster has no seed.
+                replica.set_awaiting_seeds((start.node, start.life) != (0, 0));
+                let full = full.with_state(Default::default(), &start.disk.restored());
+                with_gauge(full, ("load1", 1.0), Box::new(drop)).with_kv(replica, Box::new(drop))
+            })
+        };
+        Agents {
+            world: World::new(hosts, seed, links, make),
+            processes: vec![Process::default(); hosts as usize],
+            running: BTreeSet::new(),
+            stopped: BTreeSet::new(),
+            false_deaths: 0,
+            on_tick: Box::new(drop),
+            appends: VecDeque::new(),
+            seed_checks: VecDeque::new(),
+        }
+    }
+
+    /// Starts the first `nodes` agents at the same moment, with the first as their seed.
+    pub(super) fn start_all(&mut self, nodes: u32) {
+        self.world.start(0);
+        self.running.insert(0);
+        (1..nodes).for_each(|node| self.start(node, 0));
+    }
+
+    /// Starts an agent that joins through `seed`.
+    pub(super) fn start(&mut self, node: u32, seed: u32) {
+        let is_new = self.world.start_count(node) == 0;
+        self.processes[node as usize] = Process { is_new, is_unrecorded: is_new, ..Process::default() };
+        self.world.start(node);
+        self.running.insert(node);
+        let contact = self.world.contact(node, seed);
+        self.world.command(node, |full, cx| full.set_seeds(cx, &[contact]));
+        self.seed_checks.push_back((self.world.now() + SEED_CHECK_INTERVAL, node, seed));
+    }
+
+    /// Ends a process with [`World::kill`] or [`World::unplug`].
+    pub(super) fn stop(&mut self, node: u32, end: fn(&mut World<Full>, u32)) {
+        end(&mut self.world, node);
+        self.running.remove(&node);
+        self.stopped.insert(id(node));
+        self.appends.retain(|(_, host, _)| *host != node);
+        self.seed_checks.retain(|(_, host, _)| *host != node);
+    }
+
+    /// Stops agents gracefully, as a signal does.
+    pub(super) fn leave(&mut self, nodes: &Range<u32>) {
+        for node in nodes.clone() {
+            self.world.command(node, |full, cx| full.in_kv(cx, |kv, cx| kv.hand_over(cx, HANDOVER_TIMEOUT)));
+        }
+        self.until_all_of(nodes, HANDOVER_TIMEOUT, |agents, node| agents.kv(node).handover() != Some(HandoverState::Running));
+        nodes.clone().for_each(|node| self.append(node, Operation::Leave));
+        self.until_all_of(nodes, RECORD_TIMEOUT, |agents, node| agents.processes[node as usize].has_shared_history);
+        for node in nodes.clone() {
+            self.stopped.insert(id(node));
+            self.world.command(node, |full, cx| full.leave(cx));
+        }
+        self.until_all_of(nodes, LEAVE_TIMEOUT, |agents, node| agents.processes[node as usize].is_gone);
+        nodes.clone().for_each(|node| self.stop(node, World::kill));
+    }
+
+    /// Records an operation on `node` in its history, as soon as the history accepts it.
+    fn append(&mut self, node: u32, operation: Operation) {
+        self.processes[node as usize].has_shared_history = false;
+        let outcome = self.world.command(node, |full, cx| full.append(cx, operation, &name(node), "a signal"));
+        if outcome.is_err() {
+            self.appends.push_back((self.world.now() + APPEND_RETRY_INTERVAL, node, operation));
+        }
+    }
+
+    fn check_seed(&mut self, node: u32, seed: u32) {
+        if self.world.protocol(node).swim().member(id(seed)).is_none() {
+            return self.seed_checks.push_back((self.world.now() + SEED_CHECK_INTERVAL, node, seed));
+        }
+        self.world.command(node, |full, cx| {
+            full.in_kv(cx, |kv, cx| {
+                kv.set_awaiting_seeds(false);
+                kv.poll(cx);
+            })
+        });
+    }
+
+    /// Advances virtual time by one [`TICK`].
+    pub(super) fn tick(&mut self) {
+        self.world.run(TICK);
+        for emitted in self.world.take_events() {
+            self.observe(emitted.node, &emitted.event);
+        }
+        let now = self.world.now();
+        while let Some((_, node, operation)) = self.appends.front().copied().filter(|(due, ..)| *due <= now) {
+            self.appends.pop_front();
+            self.append(node, operation);
+        }
+        while let Some((_, node, seed)) = self.seed_checks.front().copied().filter(|(due, ..)| *due <= now) {
+            self.seed_checks.pop_front();
+            self.check_seed(node, seed);
+        }
+        (self.on_tick)(now);
+    }
+
+    fn observe(&mut self, node: u32, event: &FullEvent) {
+        let process = &mut self.processes[node as usize];
+        match event {
+            FullEvent::Core(Event::Joined { .. } | Event::Member { change: Change::Up, .. }) if process.is_new => {
+                process.is_new = false;
+                self.append(node, Operation::Join);
+            }
+            FullEvent::Core(Event::Member { peer, change: Change::Down }) if !self.stopped.contains(peer) => {
+                self.false_deaths += 1
+            }
+            FullEvent::Core(Event::Delivered(_)) => process.delivered += 1,
+            FullEvent::Core(Event::Gone) => process.is_gone = true,
+            FullEvent::Own(history::Event::Stored(_)) => process.is_unrecorded = false,
+            FullEvent::Own(history::Event::Shared(_)) => process.has_shared_history = true,
+            _ => {}
+        }
+    }
+
+    /// Runs until each of `conditions` has held on all running nodes at once. Returns the time that each took.
+    ///
+    /// A check resumes at the node where the previous one failed, so most ticks evaluate each condition only once.
+    fn until_each(&mut self, timeout: Duration, conditions: &[Condition<'_>]) -> Vec<Option<Duration>> {
+        let start = self.world.now();
+        let (mut took, mut cursors) = (vec![None; conditions.len()], vec![0; conditions.len()]);
+        loop {
+            let elapsed = self.world.now() - start;
+            for ((holds, took), cursor) in conditions.iter().zip(&mut took).zip(&mut cursors).filter(|x| x.0.1.is_none()) {
+                match self.running.range(*cursor..).chain(self.running.range(..*cursor)).find(|node| !holds(self, **node)) {
+                    Some(node) => *cursor = *node,
+                    None => *took = Some(elapsed),
+                }
+            }
+            if elapsed >= timeout || took.iter().all(Option::is_some) {
+                return took;
+            }
+            self.tick();
+        }
+    }
+
+    /// Runs until `condition` holds on all running nodes. Returns the elapsed time, or `None` on timeout.
+    pub(super) fn until(&mut self, timeout: Duration, condition: Condition<'_>) -> Option<Duration> {
+        self.until_each(timeout, &[condition])[0]
+    }
+
+    /// Runs until `holds` is true for all of `nodes`. Returns `false` on timeout.
+    pub(super) fn until_all_of(&mut self, nodes: &Range<u32>, timeout: Duration, holds: fn(&Agents, u32) -> bool) -> bool {
+        self.until(timeout, &|agents, node| !nodes.contains(&node) || holds(agents, node)).is_some()
+    }
+
+    /// Runs until all running nodes agree on the members, endpoint state, the key-value store and the history.
+    pub(super) fn converge(&mut self) -> Convergence {
+        let took =
+            self.until_each(TIMEOUT, &[&Agents::has_members, &Agents::has_state, &Agents::has_database, &Agents::has_history]);
+        Convergence { members: took[0], state: took[1], kv: took[2], history: took[3] }
+    }
+
+    /// Returns whether `node` has the same `digest` as the first running node.
+    fn agrees(&self, node: u32, digest: fn(&Full) -> Option<u64>) -> bool {
+        self.running.first().is_some_and(|first| digest(self.world.protocol(*first)) == digest(self.world.protocol(node)))
+    }
+
+    /// Returns whether `node` counts as many live members as are running.
+    pub(super) fn counts_members(&self, node: u32) -> bool {
+        self.world.protocol(node).swim().len() as usize + 1 == self.running.len()
+    }
+
+    fn has_members(&self, node: u32) -> bool {
+        self.counts_members(node) && self.agrees(node, |full| Some(full.swim().digest().into()))
+    }
+
+    fn has_state(&self, node: u32) -> bool {
+        self.agrees(node, |full| Some(full.state()?.checksum()))
+    }
+
+    fn has_database(&self, node: u32) -> bool {
+        self.kv(node).state() == SyncState::Synced && self.agrees(node, |full| Some(full.kv()?.table().checksum()))
+    }
+
+    fn has_history(&self, node: u32) -> bool {
+        !self.processes[node as usize].is_unrecorded && self.agrees(node, |full| Some(full.history().log().digest()))
+    }
+
+    pub(super) fn kv(&self, node: u32) -> &Kv {
+        self.world.protocol(node).kv().expect("every agent has a replica")
+    }
+
+    /// Returns the traffic since time zero.
+    pub(super) fn mark(&self) -> Usage {
+        Usage { span: self.world.now(), traffic: self.world.total_traffic() }
+    }
+
+    pub(super) fn since(&self, mark: Usage) -> Usage {
+        Usage { span: self.world.now() - mark.span, traffic: self.world.total_traffic() - mark.traffic }
+    }
+
+    /// Runs for `span`, and returns the traffic of all nodes per second.
+    fn rate(&mut self, span: Duration) -> Cost {
+        let mark = self.mark();
+        while self.world.now() < mark.span + span {
+            self.tick();
+        }
+        self.since(mark).rate()
+    }
+
+    /// Runs until traffic has stopped falling, and on to a whole number of idle periods since `mark`. Returns the traffic since
+    /// `mark`.
+    pub(super) fn settle(&mut self, mark: Usage) -> Usage {
+        let (end, mut previous) = (self.world.now() + TIMEOUT, f64::INFINITY);
+        loop {
+            let bytes = self.rate(SETTLE_WINDOW).bytes;
+            if std::mem::replace(&mut previous, bytes) <= bytes * TOLERANCE || self.world.now() >= end {
+                break;
+            }
+        }
+        let periods = self.since(mark).span.as_millis().div_ceil(IDLE_PERIOD.as_millis()) as u32;
+        while self.world.now() < mark.span + IDLE_PERIOD * periods {
+            self.tick();
+        }
+        self.since(mark)
+    }
+
+    /// Measures the traffic of all nodes per second in a settled cluster.
+    pub(super) fn idle(&mut self) -> Cost {
+        self.rate(IDLE_PERIOD)
+    }
+
+    /// Runs until traffic has returned to the rate `idle`. Returns the traffic above that rate since `mark`.
+    pub(super) fn drain(&mut self, mark: Usage, idle: Cost) -> Cost {
+        let end = self.world.now() + TIMEOUT;
+        while self.rate(DRAIN_WINDOW).bytes > idle.bytes * TOLERANCE && self.world.now() < end {}
+        self.since(mark).above(idle)
+    }
+}

@@ -1,0 +1,55 @@
+//! Attributes the bytes of encrypted datagrams to the protocols that sent them.
+
+use crate::cluster::encryption_config;
+use bruit_node::Mode;
+use bruit_proto::{Protocol, Reader};
+use bruit_sim::World;
+use bruit_stacks::Full;
+use bruit_stacks::beside::Message;
+use std::cell::RefCell;
+use std::rc::Rc;
+
+const PROTOCOLS: [&str; 4] = ["membership", "state", "kv", "history"];
+
+/// The bytes of the messages that were delivered in datagrams, for each of [`PROTOCOLS`].
+pub(super) struct Breakdown(Rc<RefCell<[u64; PROTOCOLS.len()]>>);
+
+impl Breakdown {
+    /// Starts counting the datagrams for the processes that are running now.
+    pub(super) fn start(world: &mut World<Full>) -> Breakdown {
+        let session = |node| world.is_up(node).then(|| world.protocol(node).swim().me().record.session());
+        let sessions: Vec<Option<u64>> = (0..world.len()).map(session).collect();
+        let (keys, counts) = (encryption_config(0, Mode::Require).keys, Rc::default());
+        let breakdown = Breakdown(Rc::clone(&counts));
+        world.tap(move |_, _, to, packet| {
+            if let Some(session) = sessions[to as usize]
+                && let Ok(Some(datagram)) = bruit_wire::unseal(&keys, "", session, packet)
+            {
+                count(&datagram.body, &mut counts.borrow_mut());
+            }
+        });
+        breakdown
+    }
+
+    /// Stops counting, and returns the bytes of each protocol.
+    pub(super) fn finish(self, world: &mut World<Full>) -> impl Iterator<Item = (&'static str, u64)> + use<> {
+        world.tap(|_, _, _, _| {});
+        PROTOCOLS.into_iter().zip(self.0.take())
+    }
+}
+
+fn count(body: &[u8], counts: &mut [u64; PROTOCOLS.len()]) {
+    let mut input = Reader::new(body);
+    while !input.is_empty() {
+        let before = input.rest().len();
+        let protocol = match bruit_wire::take_message::<<Full as Protocol>::Message>(&mut input) {
+            Ok(Some(Message::Swim(_))) => 0,
+            Ok(Some(Message::Also(_))) => 1,
+            Ok(Some(Message::Kv(_))) => 2,
+            Ok(Some(Message::Own(_))) => 3,
+            Ok(_) => continue,
+            Err(_) => return,
+        };
+        counts[protocol] += (before - input.rest().len()) as u64;
+    }
+}

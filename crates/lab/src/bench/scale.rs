@@ -1,0 +1,107 @@
+//! Takes a large simulated cluster of default agents through a cold start, a rolling restart and the loss of a third of its
+//! hosts: `bruit bench scale`.
+
+use super::agents::{Agents, TIMEOUT};
+use bruit_sim::{Links, World};
+use serde::Serialize;
+use std::ops::Range;
+use std::time::Duration;
+
+/// The result of one phase. Traffic is counted until the cluster is idle again, less the idle rate.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct Phase {
+    /// The number of nodes that run at the end of the phase.
+    pub running: u32,
+    /// The virtual time until all nodes agreed on the members, endpoint state, the key-value store and the history, in seconds.
+    /// `None` if they did not.
+    pub converged_s: Option<f64>,
+    /// The number of times that a node declared a running node dead.
+    pub false_deaths: u32,
+    /// The bytes that a node sent, on average.
+    pub bytes_per_node: f64,
+    /// The datagrams that a node sent, on average.
+    pub datagrams_per_node: f64,
+    /// The TCP connections that a node opened, on average.
+    pub connections_per_node: f64,
+    /// The bytes that the busiest node sent, including idle traffic.
+    pub busiest_node_bytes: u64,
+    /// The bytes that a node sends per second in the idle cluster after the phase.
+    pub idle_bytes_per_node_s: f64,
+}
+
+/// A simulated cluster. Run its phases in the order of their definition.
+pub struct Cluster {
+    agents: Agents,
+    nodes: u32,
+}
+
+impl Cluster {
+    /// Creates `nodes` hosts, at least 3. `progress` is called with the virtual time as it advances.
+    pub fn new(nodes: u32, seed: u64, links: Links, progress: Box<dyn FnMut(Duration)>) -> Cluster {
+        let mut agents = Agents::new(nodes, seed, links);
+        agents.on_tick = progress;
+        Cluster { agents, nodes }
+    }
+
+    /// Starts all agents at the same moment, with one seed.
+    pub fn cold_start(&mut self) -> Phase {
+        let nodes = self.nodes;
+        self.phase(&|agents| {
+            agents.start_all(nodes);
+            true
+        })
+    }
+
+    /// Restarts all agents gracefully in `batches` groups, at least 2. A group stops when the previous one is ready.
+    pub fn rolling_restart(&mut self, batches: u32) -> Phase {
+        let (nodes, size) = (self.nodes, self.nodes.div_ceil(batches));
+        self.phase(&|agents| {
+            (0..nodes).step_by(size as usize).all(|first| {
+                let end = nodes.min(first + size);
+                restart(agents, first..end, end % nodes)
+            })
+        })
+    }
+
+    /// Cuts the power to every third host at the same moment.
+    pub fn lose_third(&mut self) -> Phase {
+        let nodes = self.nodes;
+        self.phase(&|agents| {
+            (2..nodes).step_by(3).for_each(|node| agents.stop(node, World::unplug));
+            true
+        })
+    }
+
+    /// Runs `change`, which returns whether it completed, and then waits until the cluster has converged and is idle.
+    fn phase(&mut self, change: &dyn Fn(&mut Agents) -> bool) -> Phase {
+        let agents = &mut self.agents;
+        let sent = |agents: &Agents| (0..self.nodes).map(|node| agents.world.traffic(node).bytes()).collect::<Vec<_>>();
+        let (mark, sent_before) = (agents.mark(), sent(agents));
+        let is_complete = change(agents);
+        let changed = agents.since(mark).span;
+        let converged = agents.converge().all().filter(|_| is_complete);
+        let usage = agents.settle(mark);
+        let busiest = sent(agents).into_iter().zip(sent_before).map(|(after, before)| after - before).max();
+        let idle = agents.idle();
+        let (cost, running) = (usage.above(idle), agents.running.len() as f64);
+        Phase {
+            running: agents.running.len() as u32,
+            converged_s: converged.map(|took| (changed + took).as_secs_f64()),
+            false_deaths: std::mem::take(&mut agents.false_deaths),
+            bytes_per_node: cost.bytes / running,
+            datagrams_per_node: cost.datagrams / running,
+            connections_per_node: cost.connections / running,
+            busiest_node_bytes: busiest.unwrap_or(0),
+            idle_bytes_per_node_s: idle.bytes / running,
+        }
+    }
+}
+
+/// Stops the agents of `batch` as a signal does, and starts them again with `seed`. Returns whether they became ready.
+fn restart(agents: &mut Agents, batch: Range<u32>, seed: u32) -> bool {
+    agents.leave(&batch);
+    batch.clone().for_each(|node| agents.start(node, seed));
+    let is_ready = agents.until_all_of(&batch, TIMEOUT, |agents, node| agents.counts_members(node) && agents.kv(node).is_ready());
+    agents.stopped.clear();
+    is_ready
+}
