@@ -1,6 +1,7 @@
 //! The features that extend a node. Each module holds the feature's methods of `Builder` and `Node`, its handle and its errors.
 //!
-//! A feature keeps its settings in [`FeatureSettings`], adds its protocol to the stack as a [`Feature`], and is listed in [`ALL`].
+//! A feature keeps its settings in [`FeatureSettings`], adds its protocol to the stack as a [`Feature`], and has a row in
+//! [`ALL`].
 
 #[cfg(feature = "aggregate")]
 pub mod aggregate;

@@ -119,6 +119,8 @@ pub use bruit_node::{
 pub use bruit_proto as proto;
 pub use bruit_proto::{PeerId, Record, Tags};
 /// The protocol stacks and the protocols in them, for building custom compositions.
+///
+/// Items that were added here after 0.1.0 for the use of the stack or the simulator are not part of the stable API.
 pub use bruit_stacks as stacks;
 #[cfg(any(feature = "aggregate", feature = "state"))]
 pub use bruit_stacks::aggregate::Schema;

@@ -5,4 +5,5 @@ mod imports;
 mod layers;
 mod problems;
 mod repository;
+mod surface;
 mod tidy;
