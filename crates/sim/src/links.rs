@@ -7,6 +7,7 @@ mod regions;
 
 use bruit_proto::Rng;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
@@ -197,6 +198,8 @@ pub(crate) enum HostStatus {
 pub(crate) struct Network {
     pub(crate) links: LinkModel,
     pub(crate) cuts: Cuts,
+    /// The directed links on which a firewall refuses new connections.
+    pub(crate) rejects: BTreeSet<(u32, u32)>,
     pub(crate) hosts: Vec<HostStatus>,
     pub(crate) ports: Vec<u16>,
     /// For each host, the time in microseconds until which inbound packets are held. They then arrive all at once.

@@ -338,6 +338,11 @@ where
         self.shared.network.cuts.cut(from, to);
     }
 
+    /// Refuses new connections from host `from` to host `to`, like a firewall that rejects them. Datagrams are not affected.
+    pub fn reject(&mut self, from: u32, to: u32) {
+        self.shared.network.rejects.insert((from, to));
+    }
+
     /// Partitions the hosts in `side` from all others, in both directions.
     pub fn partition(&mut self, side: &[u32]) {
         self.shared.log(|| format!("{side:?} are cut off"));
@@ -355,10 +360,11 @@ where
         *clog = until.max(*clog);
     }
 
-    /// Removes all cuts and partitions.
+    /// Removes all cuts, partitions and rejecting firewalls.
     pub fn heal(&mut self) {
         self.shared.log(|| "all cuts heal".into());
         self.shared.network.cuts.heal();
+        self.shared.network.rejects.clear();
     }
 
     /// Returns the link properties.

@@ -196,7 +196,10 @@ impl Streams {
     fn send_syn(&mut self, net: &mut NetContext<'_>, end: End) {
         let Some(half) = self.halves.get_mut(&end) else { return };
         let links = &net.network.links;
-        if let Some(peer) = half.peer.filter(|p| net.network.connects(net.me, *p))
+        if let Some(peer) = half.peer.filter(|p| net.network.rejects.contains(&(net.me, *p))) {
+            let round_trip = 2 * links.latency(net.me, peer, net.rng);
+            net.later(round_trip, Input::Segment(end, Segment::Rst));
+        } else if let Some(peer) = half.peer.filter(|p| net.network.connects(net.me, *p))
             && !links.loses_segment(net.rng)
             && !links.loses_segment(net.rng)
             && let Some(queued) = net.enqueue(0)
