@@ -1,11 +1,11 @@
 //! Admission of joining nodes: the contact's side of a join.
 //!
-//! Each joiner needs a full sync. A node serves a bounded number of them at once and redirects the remaining joiners to the
-//! ones it is serving. During a burst of joins it waits briefly first, so that the member list it sends includes nearly all
+//! Each joiner needs a full sync. A node serves as many at once as fit in a byte budget, and redirects the remaining joiners to
+//! the ones it is serving. During a burst of joins it waits briefly first, so that the member list it sends includes nearly all
 //! joiners. The served joiners then serve the others, and a burst of N joins costs each node about one copy of the list.
 
 use crate::{Member, Message, Status, Swim, Timer, Update, earlier};
-use bruit_proto::{Context, Duration, Origin, Path, PeerId, Record, StreamId, Time};
+use bruit_proto::{Context, Duration, Origin, Path, PeerId, Record, StreamId, Time, Wire};
 use std::sync::Arc;
 
 /// The maximum number of queued joiners. Further joiners are redirected immediately.
@@ -17,6 +17,15 @@ const BURST_WINDOW: Duration = Duration::from_millis(500);
 const MAX_IMMEDIATE_BROADCASTS: u32 = 4;
 /// Queued joiners are served once no join has arrived for this long.
 const BURST_IDLE_TIME: Duration = Duration::from_millis(30);
+/// A burst is dense if at least this many joiners are queued, and they arrived at most [`DENSE_BURST_GAP`] apart on average.
+const DENSE_BURST_SIZE: u32 = 16;
+const DENSE_BURST_GAP: Duration = Duration::from_millis(1);
+/// Replaces [`BURST_IDLE_TIME`] in a dense burst, whose end is evident sooner.
+const DENSE_BURST_IDLE_TIME: Duration = Duration::from_millis(15);
+/// The size of the member list that [`Config::admit`](crate::Config::admit) counts as one full sync: 1,000 members without tags.
+const FULL_SYNC_BYTES: usize = 28_000;
+/// The smallest batch of joiners that is worth a sync for each joiner of the previous batch.
+const MIN_PROMPTING_BATCH: usize = 3;
 /// The longest time that the first queued joiner waits for a burst to end.
 const MAX_QUEUE_DELAY: Duration = Duration::from_millis(120);
 /// The maximum number of name conflicts being resolved at once.
@@ -119,7 +128,12 @@ impl Swim {
         } else {
             self.announce_joiners(cx);
         }
-        if serve_now { self.serve(cx, stream, peer) } else { self.enqueue_joiner(cx, stream, peer) }
+        if serve_now {
+            self.active.admission.served.clear();
+            self.serve(cx, stream, peer, self.config.admit as usize);
+        } else {
+            self.enqueue_joiner(cx, stream, peer);
+        }
     }
 
     /// Returns whether a join can be served immediately: there is no burst, and the local node has not just begun to join.
@@ -139,8 +153,10 @@ impl Swim {
 
     fn schedule_admission(&mut self, cx: &mut Context<'_, Self>) {
         let Some(first) = self.active.admission.waiting.first() else { return };
-        let remaining = MAX_QUEUE_DELAY.saturating_sub(cx.now.since(first.since));
-        cx.set(Timer::Admission, BURST_IDLE_TIME.min(remaining));
+        let (waited, queued) = (cx.now.since(first.since), self.active.admission.waiting.len() as u32);
+        let is_dense = queued >= DENSE_BURST_SIZE && waited <= DENSE_BURST_GAP * queued;
+        let idle_time = if is_dense { DENSE_BURST_IDLE_TIME } else { BURST_IDLE_TIME };
+        cx.set(Timer::Admission, idle_time.min(MAX_QUEUE_DELAY.saturating_sub(waited)));
     }
 
     /// Serves or redirects the queued joiners, once a burst has ended or [`MAX_QUEUE_DELAY`] has passed.
@@ -153,12 +169,37 @@ impl Swim {
             return self.announce_joiners(cx);
         }
         cx.set(Timer::Admission, self.announce_delay());
-        let capacity = (self.config.admit as usize).saturating_sub(self.active.admission.serving.len());
+        let limit = self.full_sync_limit();
+        let capacity = limit.saturating_sub(self.active.admission.serving.len());
         if capacity > 0 {
-            self.active.admission.served.clear();
+            let earlier_batch = std::mem::take(&mut self.active.admission.served);
+            self.prompt_sync(cx, &earlier_batch, waiting.len(), capacity);
         }
         for (i, joiner) in waiting.into_iter().enumerate() {
-            if i < capacity { self.serve(cx, joiner.stream, joiner.peer) } else { self.redirect(cx, joiner.stream, joiner.peer) }
+            if i < capacity {
+                self.serve(cx, joiner.stream, joiner.peer, limit);
+            } else {
+                self.redirect(cx, joiner.stream, joiner.peer);
+            }
+        }
+    }
+
+    /// Returns how many full syncs may run at once: the configured number, or more if the member list is small.
+    fn full_sync_limit(&self) -> usize {
+        let bytes: usize = self.members.iter().filter(|m| m.is_live()).map(|m| Message::Update(m.alive()).size()).sum();
+        let admit = self.config.admit as usize;
+        admit.max(admit.saturating_mul(FULL_SYNC_BYTES) / bytes.max(1))
+    }
+
+    /// Pings the `joiners` of the previous batch. The digest in the ping makes them fetch the new batch now, instead of waiting
+    /// for its broadcast. Their syncs use the `capacity` that the new batch leaves, but at least one runs.
+    fn prompt_sync(&mut self, cx: &mut Context<'_, Self>, joiners: &[PeerId], batch_size: usize, capacity: usize) {
+        if self.active.admission.unannounced.is_empty() || batch_size < MIN_PROMPTING_BATCH {
+            return;
+        }
+        for peer in joiners.iter().take(capacity.saturating_sub(batch_size).max(1)) {
+            let seq = self.next_seq();
+            self.send_ping(cx, *peer, seq);
         }
     }
 
@@ -177,11 +218,12 @@ impl Swim {
         }
     }
 
-    fn serve(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, peer: PeerId) {
+    /// Sends a full sync to `peer`, and keeps it among the last `limit` targets of redirects.
+    fn serve(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, peer: PeerId, limit: usize) {
         self.active.counters.full_syncs += 1;
         self.active.admission.serving.push(stream);
         self.active.admission.served.push(peer);
-        let excess = self.active.admission.served.len().saturating_sub(self.config.admit as usize);
+        let excess = self.active.admission.served.len().saturating_sub(limit);
         self.active.admission.served.drain(..excess);
         self.send_full_sync(cx, stream, peer);
     }
