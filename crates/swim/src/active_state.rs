@@ -6,6 +6,7 @@ use crate::leave::Leave;
 use crate::maintenance::Isolation;
 use crate::pacing::Pacing;
 use crate::persistence::Persistence;
+use crate::port_watch::PortWatch;
 use crate::probe::PingRelays;
 use crate::reachability::Reachability;
 use crate::suspicion::Suspicions;
@@ -16,6 +17,7 @@ use bruit_kit::Lamport;
 pub(crate) struct ActiveState {
     pub(crate) broadcasts: BroadcastQueue,
     pub(crate) suspicions: Suspicions,
+    pub(crate) port_watch: PortWatch,
     pub(crate) sync: SyncSessions,
     pub(crate) join: Join,
     pub(crate) admission: Admission,
@@ -33,6 +35,7 @@ pub(crate) struct ActiveState {
 bruit_kit::idle!(ActiveState {
     broadcasts: BroadcastQueue::FRESH,
     suspicions: Suspicions::FRESH,
+    port_watch: PortWatch::FRESH,
     sync: SyncSessions::FRESH,
     join: Join::FRESH,
     admission: Admission::FRESH,

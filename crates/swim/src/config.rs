@@ -44,7 +44,7 @@ pub struct Config {
     pub dialect: Dialect,
     /// The protocol period T' (SWIM section 3.1). One member is probed per period. Default: 1 s; 5 s on a WAN.
     pub probe_every: Duration,
-    /// How long to wait for a direct ack before probing indirectly. Should exceed the p99 round-trip time.
+    /// How long to wait for a direct ack before probing indirectly. Slow round trips lengthen it automatically.
     ///
     /// Default: 300 ms; 3 s on a WAN; 200 ms on one machine. The LAN default is below memberlist's 500 ms because waiting for
     /// a nack takes another 80 % of this timeout.
@@ -89,8 +89,10 @@ pub struct Config {
     pub seeds_every: Duration,
     /// The timeout of a graceful leave, after which it completes even without acknowledgements. Default: 3 s.
     pub leave_within: Duration,
-    /// The maximum number of full syncs served at once; further joiners are redirected. Default: 8, because eight copies of a
-    /// 1,000-member list of 28 kB take less than a probe period at 2 Mbit/s.
+    /// The maximum number of full syncs served at once, if the member list has 28 kB (1,000 members) or more. A smaller list is
+    /// served to proportionally more joiners. Further joiners are redirected.
+    ///
+    /// Default: 8, because eight copies of 28 kB take less than a probe period at 2 Mbit/s.
     pub admit: u32,
 }
 

@@ -13,6 +13,7 @@
 //! | a probe fails | once all helpers have nacked and the stream has failed | at the end of its period |
 //! | slow round trips | lengthen all timeouts and intervals | have no effect |
 //! | last call before a suspicion expires | two pings that carry the suspicion; at most 8 per period | none |
+//! | a port that was open refuses connections | ends the suspicion early if no member reaches the suspect | has no effect |
 //! | a refutation goes to | the accuser directly, and into gossip | gossip only |
 //! | updates are sent | at once to ring neighbours and random peers, then piggybacked | every 200 ms to 3 random peers |
 //! | anti-entropy | a digest on each ping and ack | a full exchange every 30 s x log2 n |
@@ -68,6 +69,11 @@ impl Swim {
     /// Returns whether a suspect is pinged directly just before its suspicion expires.
     pub(crate) fn has_last_call(&self) -> bool {
         self.native()
+    }
+
+    /// Returns whether a refused connection can end a suspicion early. Confirming it needs indirect pings.
+    pub(crate) fn uses_refusals(&self) -> bool {
+        self.native() && self.config.helpers > 0
     }
 
     /// Returns whether a ping or ack from a member with this status is answered with its tombstone.

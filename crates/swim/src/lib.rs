@@ -11,19 +11,22 @@
 //!   nothing more. A persistent mismatch starts a delta sync, which transfers only the differences (`sync`).
 //! * **Faster confirmation.** A helper's nack confirms a suspicion, and suspect updates carry their accusers. Just before a
 //!   suspicion expires, the suspect is pinged directly: the *last call* (`suspicion`).
+//! * **Early detection of killed processes.** A suspicion ends early if a port that was open refuses connections and no member
+//!   reaches the suspect (`port_watch`).
 //! * **Direct refutation.** A suspect replies directly to its accuser. A member that is listed as dead or left and still sends
 //!   pings receives its own tombstone, so that it can refute it.
 //! * **Automatic partition healing**, however long the partition lasted. A random dead member is pinged every two periods, and a
 //!   seed every minute (`maintenance`).
-//! * **Adaptive timeouts.** On a congested network the whole protocol slows down instead of adding traffic (`pacing`).
-//! * **Admission control.** A seed serves a bounded number of full syncs and redirects the other joiners (`admission`).
+//! * **Adaptive timeouts.** On a congested network the whole protocol slows down instead of adding traffic. If only some
+//!   peers are far away, only the probe timeout grows (`pacing`).
+//! * **Admission control.** A seed serves a bounded volume of full syncs and redirects the other joiners (`admission`).
 //! * **Restart without seeds.** With persistence, a node rejoins through the members that it stored (`persistence`).
 //!
 //! | modules | purpose |
 //! |---|---|
 //! | `members`, `member` | the member table, and the precedence of statuses |
 //! | `updates`, `broadcast_queue` | applying and disseminating membership updates |
-//! | `probe`, `suspicion`, `suspicion_log` | failure detection, and the evidence behind each suspicion |
+//! | `probe`, `suspicion`, `port_watch`, `suspicion_log` | failure detection, and the evidence behind each suspicion |
 //! | `sync`, `join`, `admission` | stream sessions: delta sync and both sides of a join |
 //! | `leave` | graceful and forced leave |
 //! | `maintenance` | periodic work: reconnecting, seeds, tombstone expiry, and recovery from long pauses |
@@ -51,6 +54,7 @@ mod notation;
 mod pacing;
 mod partial_view;
 mod persistence;
+mod port_watch;
 mod probe;
 mod reachability;
 mod suspicion;
@@ -92,7 +96,7 @@ pub enum Timer {
     Probe,
     /// A ping relayed for another member has timed out, so a nack is due.
     Relay,
-    /// A suspicion is due for a last call or has expired.
+    /// A suspicion is due for a last call or has expired, or the confirmation of a refused connection is due for its next step.
     Suspicion,
     /// A connection attempt is slow, or a failed join is due for a retry.
     Join,
@@ -422,6 +426,7 @@ impl Protocol for Swim {
 
     fn on_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, event: StreamEvent) {
         self.probe_stream(cx, stream, event);
+        self.port_stream(cx, stream, event);
         self.join_stream(cx, stream, event);
         self.sync_stream(cx, stream, event);
         if event != StreamEvent::Opened && self.active.admission.has_stream(stream) {
@@ -439,6 +444,7 @@ impl Protocol for Swim {
         }
         self.on_long_pause(cx.now, lost);
         self.active.suspicions.shift(lost);
+        self.cancel_confirmation();
         self.schedule_suspicion_timer(cx);
         self.forget_overdue_pings();
         self.restart_probing(cx);

@@ -137,6 +137,7 @@ impl Swim {
             self.active.isolation.seed_ping = is_periodic.then_some(seq);
             cx.send(seed, Message::Ping { seq, digest: self.members.digest() });
         }
+        self.verify_port(cx);
         self.reap(cx);
         self.update_isolation(cx);
         if !self.native() {

@@ -75,6 +75,11 @@ impl Members {
             .get_or_insert_with(|| Box::new(Overrides::new(base.members[index as usize].clone(), base.digest, vec![index])))
     }
 
+    /// Returns whether the table started from a shared view.
+    pub(crate) fn has_base(&self) -> bool {
+        !self.base.members.is_empty()
+    }
+
     pub(crate) fn me(&self) -> &Member {
         self.overrides.as_ref().map_or_else(|| &self.base.members[self.my_index as usize], |overrides| &overrides.me)
     }

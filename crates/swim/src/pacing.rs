@@ -8,6 +8,10 @@
 //! last two samples: one slow peer does not raise it, and one prompt ack resets it. While 1.5 times the estimate exceeds the
 //! probe timeout, every timeout and interval is multiplied by the excess. Failure detection then behaves as on a fast network,
 //! only slower, and its traffic falls by the same factor.
+//!
+//! If only some peers are far away, the near ones keep resetting that estimate, and most probes of the far ones would time out.
+//! A second estimate therefore smooths only the slow samples. It lengthens the probe timeout, and the period of a probe that
+//! has timed out, but no other interval.
 
 use crate::{Swim, Timer};
 use bruit_proto::{Context, Duration, PeerId, Time};
@@ -18,7 +22,7 @@ const UNIT: u32 = 1_000;
 const MAX_SLOWDOWN: u32 = 16 * UNIT;
 /// The maximum number of timed-out pings tracked. Periods lengthen after each failure, so eight cover more than half a minute.
 const MAX_OVERDUE: usize = 8;
-/// The estimate is dropped after this many configured periods without a sample.
+/// An estimate is dropped after this many configured periods without a sample.
 const SAMPLE_LIFETIME: u32 = 60;
 /// The maximum number of last calls per period. Every node pings every suspect, so without a limit a partition would cause
 /// n^2 pings at once.
@@ -33,6 +37,8 @@ pub(crate) struct Pacing {
     sampled: (PeerId, Time),
     /// The slowdown factor, in thousandths.
     slowdown: u32,
+    /// The smoothed round trip to far peers, or zero, and the time of its last sample.
+    far: (Duration, Time),
     /// When the current window of last calls ends, and how many were made in it.
     last_calls: (Time, u32),
     /// No delta sync begins before this time.
@@ -44,6 +50,7 @@ bruit_kit::idle!(Pacing {
     samples: [Duration::ZERO; 2],
     sampled: (PeerId::NONE, Time::ZERO),
     slowdown: UNIT,
+    far: (Duration::ZERO, Time::ZERO),
     last_calls: (Time::ZERO, 0),
     next_delta: Time::ZERO,
 });
@@ -74,8 +81,22 @@ impl Swim {
         self.paced(span) - span
     }
 
+    /// Returns the current probe timeout. Far peers raise it to at most three quarters of a period.
     pub(crate) fn probe_timeout(&self) -> Duration {
-        self.paced(self.config.probe_timeout)
+        let (paced, far) = (self.paced(self.config.probe_timeout), self.active.pacing.far.0);
+        if far.is_zero() { paced } else { paced.max((far * 3 / 2).min(self.config.probe_every * 3 / 4)) }
+    }
+
+    /// Returns the time left for indirect pings after a direct ping has timed out. If far peers have raised the probe timeout,
+    /// the period is extended: an indirect ping takes two round trips, so it gets the increase twice.
+    pub(crate) fn reserve_indirect_phase(&self, cx: &mut Context<'_, Self>) -> Duration {
+        let paced = self.paced(self.config.probe_timeout);
+        let increase = self.probe_timeout() - paced;
+        let left = self.probe_period().saturating_sub(paced) + increase * 2;
+        if !increase.is_zero() {
+            cx.set(Timer::Probe, left);
+        }
+        left
     }
 
     /// Returns the current probe period. Poor local health and slow round trips usually have the same cause, so the larger of
@@ -115,6 +136,11 @@ impl Swim {
         if is_quiet || !self.adapts_to_round_trips() {
             return;
         }
+        // An ack that takes longer than a period indicates a pause or congestion rather than distance.
+        if !sample.is_zero() && sample <= self.config.probe_every {
+            let previous = self.active.pacing.far.0.max(self.config.probe_timeout * 2 / 3);
+            self.active.pacing.far = (smooth(previous, sample), cx.now);
+        }
         let pacing = &mut self.active.pacing;
         // A peer that was paused answers several pings at once. They count as one sample.
         if pacing.sampled.0 != peer || pacing.sampled.1 <= sent {
@@ -131,10 +157,14 @@ impl Swim {
         }
     }
 
-    /// Drops an estimate that no peer has confirmed for a long time.
+    /// Drops the estimates that no peer has confirmed for a long time.
     pub(crate) fn expire_round_trips(&mut self, cx: &mut Context<'_, Self>) {
-        let Pacing { samples, sampled, .. } = &self.active.pacing;
-        if *samples != [Duration::ZERO; 2] && cx.now.since(sampled.1) > self.config.probe_every * SAMPLE_LIFETIME {
+        let Pacing { samples, sampled, far, .. } = self.active.pacing;
+        let lifetime = self.config.probe_every * SAMPLE_LIFETIME;
+        if !far.0.is_zero() && cx.now.since(far.1) > lifetime {
+            self.active.pacing.far.0 = Duration::ZERO;
+        }
+        if samples != [Duration::ZERO; 2] && cx.now.since(sampled.1) > lifetime {
             self.active.pacing.samples = [Duration::ZERO; 2];
             self.update_slowdown(cx);
         }
@@ -187,4 +217,9 @@ impl Swim {
         }
         is_due
     }
+}
+
+/// Moves an estimate towards a sample: quickly upwards, so that it covers the farthest peers, but by at most half of its value.
+fn smooth(estimate: Duration, sample: Duration) -> Duration {
+    if sample > estimate { estimate + (sample - estimate).min(estimate) / 2 } else { estimate - (estimate - sample) / 8 }
 }

@@ -238,7 +238,7 @@ impl Swim {
             self.send_ping(cx, target, seq);
             cx.set(Timer::Indirect, self.probe_timeout() / 2);
         }
-        let deadline = self.probe_period().saturating_sub(self.probe_timeout()).max(self.probe_timeout());
+        let deadline = self.reserve_indirect_phase(cx).max(self.probe_timeout());
         let Some(current) = &mut self.probe.current else { return };
         self.active.counters.probes_indirect += 1;
         let indirect = current.indirect.insert(Box::new(Indirect { seq, ..Indirect::default() }));
@@ -351,6 +351,7 @@ impl Swim {
                 self.on_digest_match(cx, seq);
             }
         }
+        self.on_confirmation_ack(seq);
         if from.peer.is_some_and(|peer| self.complete_user_ping(cx, peer, seq)) {
             return;
         }
@@ -431,6 +432,7 @@ impl Swim {
 
     pub(crate) fn on_nack(&mut self, cx: &mut Context<'_, Self>, from: Origin, seq: u32) {
         let Some(helper) = from.peer else { return };
+        self.on_confirmation_nack(cx, helper, seq);
         let indirect = self.probe.current.as_mut().and_then(|current| current.indirect.as_mut());
         let Some(indirect) = indirect.filter(|indirect| indirect.seq == seq) else { return };
         if indirect.helpers.contains(&helper) && !indirect.nacks.contains(&helper) {

@@ -29,6 +29,10 @@ const LAST_CALLS: u32 = 2;
 const MAX_EXPIRED_PER_TURN: usize = 1_000;
 
 impl Suspicions {
+    pub(crate) fn count(&self) -> usize {
+        self.by_peer.len()
+    }
+
     pub(crate) fn accusers(&self, peer: PeerId) -> &[PeerId] {
         self.by_peer.get(&peer).map_or(&[], |s| &s.accusers)
     }
@@ -126,6 +130,7 @@ impl Swim {
             self.active.suspicions.log.open(peer, incarnation, cx.now, from, self.health.score());
             self.active.counters.suspicions += 1;
             cx.notify(Event::Suspected { peer, by: accusers[0] });
+            self.check_port(cx, peer, incarnation);
         }
         if self.add_accusers(cx.now, peer, accusers) {
             self.schedule_suspicion_timer(cx);
@@ -170,7 +175,7 @@ impl Swim {
             return;
         }
         let next = self.active.suspicions.by_peer.values().fold(None, |next, s| earlier(next, Some(self.next_deadline(s))));
-        match next {
+        match earlier(next, self.confirmation_deadline()) {
             Some(at) => cx.set(Timer::Suspicion, at.since(cx.now)),
             None => cx.cancel(Timer::Suspicion),
         }
@@ -178,6 +183,7 @@ impl Swim {
 
     /// Sends the last calls that are due and declares the members of expired suspicions dead (SWIM section 4.2).
     pub(crate) fn end_suspicions(&mut self, cx: &mut Context<'_, Self>) {
+        self.advance_confirmation(cx);
         let due = self.active.suspicions.by_peer.iter().filter(|(_, s)| self.next_deadline(s) <= cx.now).map(|(p, _)| *p);
         let due: Vec<PeerId> = due.take(MAX_EXPIRED_PER_TURN).collect();
         for peer in due {
@@ -197,7 +203,7 @@ impl Swim {
         self.schedule_suspicion_timer(cx);
     }
 
-    fn declare_dead(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, incarnation: u64) {
+    pub(crate) fn declare_dead(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, incarnation: u64) {
         let incarnation = if mutant("suspicion fires although refuted") {
             self.members.get(peer).map_or(incarnation, |m| m.incarnation)
         } else {

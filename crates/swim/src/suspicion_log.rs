@@ -73,7 +73,7 @@ pub struct SuspicionEnd {
 pub enum SuspicionOutcome {
     /// The member refuted the suspicion with a higher incarnation.
     Refuted,
-    /// The member was declared dead because no refutation arrived in time.
+    /// The member was declared dead because no refutation arrived in time, which is shorter if its process has exited.
     Dead,
     /// The member left, gracefully or by an operator's force-leave.
     Left,

@@ -10,3 +10,4 @@ mod partial_aggregation;
 mod partial_membership;
 mod shared_keys;
 mod state;
+mod wide_area;

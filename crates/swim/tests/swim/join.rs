@@ -1,8 +1,10 @@
 //! Joining a cluster. Every explicit join gets a result, regardless of other activity.
 
 use crate::common::{Cluster, secs};
-use bruit_proto::{CloseReason, Duration, PeerId};
-use bruit_swim::{Event, Status};
+use crate::simulated::{join, join_all, started};
+use bruit_proto::{CloseReason, Duration, PeerId, Peers};
+use bruit_sim::{Links, World};
+use bruit_swim::{Event, Profile, Status, Swim};
 
 fn contacts(sites: impl IntoIterator<Item = u64>) -> Vec<PeerId> {
     sites.into_iter().map(PeerId::contact).collect()
@@ -136,4 +138,34 @@ fn join_fails_on_a_leaving_node() {
     c.h.turn(2, |s, cx| s.leave(cx));
     c.h.turn(2, |s, cx| s.join(cx, &contacts([1])));
     assert_eq!(join_results(&mut c, 2).1, [(PeerId::contact(1), CloseReason::Refused)]);
+}
+
+#[test]
+fn seed_serves_a_burst_of_64_in_one_step() {
+    for seed in 0..5 {
+        let mut world = started(64, seed, Links::default(), Profile::Lan);
+        let took = join_all(&mut world);
+        let bytes = world.total_traffic().bytes();
+        assert!(took <= Duration::from_millis(60) && bytes <= 125_000, "seed {seed}: {took:?}, {bytes} bytes");
+        assert_eq!(world.protocol(0).counters().sent_on, 0);
+    }
+}
+
+#[test]
+fn earlier_batch_of_a_burst_fetches_the_later_one() {
+    let mut world = started(64, 1, Links::default(), Profile::Lan);
+    (1..32).for_each(|i| join(&mut world, i));
+    world.run(Duration::from_millis(40));
+    (32..64).for_each(|i| join(&mut world, i));
+    let is_complete = |world: &mut World<Swim>| (0..64).all(|i| world.protocol(i).len() == 63);
+    world.run_until(Duration::from_millis(200), is_complete).expect("the views are complete before the joiners are broadcast");
+}
+
+/// The budget is eight lists of 28 kB. The rest of the seed's traffic is redirects.
+#[test]
+fn seed_redirects_joiners_beyond_its_byte_budget() {
+    let mut world = started(300, 1, Links::default(), Profile::Lan);
+    join_all(&mut world);
+    let (sent, redirected) = (world.traffic(0).bytes(), world.protocol(0).counters().sent_on);
+    assert!(sent <= 270_000 && redirected >= 250, "{sent} bytes, {redirected} redirects");
 }

@@ -8,4 +8,7 @@ mod join;
 mod papers;
 mod persistence;
 mod pings;
+mod refusals;
+mod round_trips;
+mod simulated;
 mod suspicion_log;

@@ -1,0 +1,207 @@
+//! Ends a suspicion early if the suspect's process has exited, which its host shows by refusing connections.
+//!
+//! A firewall refuses connections too, so a refusal counts only together with the following evidence.
+//!
+//! * **The port was open before.** Each node connects to its successor on the ring of ids once, and again every few minutes. If
+//!   that member is suspected, the node connects again. A paused process still accepts the connection, and a silent host does
+//!   not answer. In both cases the suspicion runs its full time.
+//! * **The local node can connect elsewhere.** After a refusal it connects to its predecessor.
+//! * **No member reaches the suspect.** Every member is asked to ping it twice, and each must nack. These pings replace the last
+//!   calls that all members would send later, so a suspect that is reachable on any path still refutes.
+//!
+//! Only existing messages are used, so members that lack this rule take part as helpers.
+
+use crate::sync::IDLE_TIMEOUT;
+use crate::{Message, Status, Swim};
+use bruit_proto::{Class, CloseReason, Context, PeerId, Record, StreamEvent, StreamId, Time};
+use std::sync::Arc;
+
+/// The largest cluster in which ports are watched. The nacks of all members arrive at once, and Linux's default socket buffer
+/// holds about this many small datagrams.
+const MAX_CLUSTER_SIZE: u32 = 256;
+/// The number of periods after which an open port is verified again. This is how long a new firewall rule can go unnoticed.
+const VERIFY_PERIODS: u32 = 300;
+/// The number of periods after which a failed verification is repeated.
+const RETRY_PERIODS: u32 = 60;
+
+/// What the local node knows about the TCP port of its successor.
+pub(crate) struct PortWatch {
+    target: Option<Arc<Record>>,
+    state: State,
+    verify_at: Time,
+}
+
+bruit_kit::idle!(PortWatch { target: None, state: State::Unknown, verify_at: Time::ZERO });
+
+enum State {
+    Unknown,
+    /// Connecting to the target while it is alive.
+    Verifying(StreamId),
+    /// The target's process has accepted a connection.
+    Open,
+    /// Connecting to the target after it was suspected at `incarnation`.
+    Checking {
+        stream: StreamId,
+        incarnation: u64,
+    },
+    /// The port was open and now refuses connections.
+    Refused(Confirmation),
+}
+
+/// The search for a sign of life after a refusal.
+struct Confirmation {
+    peer: PeerId,
+    incarnation: u64,
+    seq: u32,
+    since: Time,
+    /// The members that have not nacked yet.
+    pending: Vec<PeerId>,
+    is_repeated: bool,
+    /// The connection to the predecessor, until it has opened.
+    control: Option<StreamId>,
+}
+
+impl Swim {
+    /// Verifies that the successor accepts connections, if it is new or the last verification is old.
+    pub(crate) fn verify_port(&mut self, cx: &mut Context<'_, Self>) {
+        // A shared base is for simulations in which idle nodes must not allocate.
+        if !self.uses_refusals() || self.members.has_base() || !self.has_watchable_size() || self.is_new(cx.now) {
+            return;
+        }
+        let successor = self.members.next(self.id()).and_then(|peer| self.members.get(peer));
+        let Some(record) = successor.filter(|m| m.status == Status::Alive).map(|m| m.record.clone()) else { return };
+        if self.is_watching(&record) && cx.now < self.active.port_watch.verify_at {
+            return;
+        }
+        let state = State::Verifying(self.connect_to_port(cx, record.id()));
+        let verify_at = cx.now + self.config.probe_every * RETRY_PERIODS;
+        self.active.port_watch = PortWatch { target: Some(record), state, verify_at };
+    }
+
+    /// A cluster of two has no third member to confirm a refusal.
+    fn has_watchable_size(&self) -> bool {
+        (3..=MAX_CLUSTER_SIZE).contains(&self.members.count())
+    }
+
+    /// Returns whether `record` describes the watched process, at the watched addresses.
+    fn is_watching(&self, record: &Record) -> bool {
+        let is_same =
+            |t: &Arc<Record>| (t.id(), t.session(), t.addresses()) == (record.id(), record.session(), record.addresses());
+        self.active.port_watch.target.as_ref().is_some_and(is_same)
+    }
+
+    /// Opens a connection that carries a ping, which makes the peer close it normally.
+    fn connect_to_port(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) -> StreamId {
+        let stream = cx.open(peer, Class::Ask, self.paced(IDLE_TIMEOUT));
+        cx.label(stream, "TCP port check");
+        let _ = cx.write(stream, Message::Ping { seq: self.next_seq(), digest: self.members.digest() });
+        cx.close(stream);
+        stream
+    }
+
+    /// Connects to a member that has just become suspect, if its port was open before.
+    pub(crate) fn check_port(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, incarnation: u64) {
+        let is_watched = self.members.get(peer).is_some_and(|m| self.is_watching(&m.record));
+        if is_watched && matches!(self.active.port_watch.state, State::Open) && self.may_confirm(peer, incarnation) {
+            self.active.port_watch.state = State::Checking { stream: self.connect_to_port(cx, peer), incarnation };
+        }
+    }
+
+    /// Returns whether the suspicion of `peer` at `incarnation` is the only one. Another suspect would not nack, and the limit
+    /// keeps a mass failure from causing n^2 ping requests.
+    fn may_confirm(&self, peer: PeerId, incarnation: u64) -> bool {
+        let is_suspect = self.members.get(peer).is_some_and(|m| (m.status, m.incarnation) == (Status::Suspect, incarnation));
+        is_suspect && self.active.suspicions.count() == 1 && self.has_watchable_size() && !self.is_leaving()
+    }
+
+    pub(crate) fn port_stream(&mut self, cx: &mut Context<'_, Self>, id: StreamId, event: StreamEvent) {
+        let Some(watch) = self.active.get_mut().map(|active| &mut active.port_watch) else { return };
+        match (&mut watch.state, event) {
+            (State::Verifying(stream) | State::Checking { stream, .. }, StreamEvent::Opened) if *stream == id => {
+                (watch.state, watch.verify_at) = (State::Open, cx.now + self.config.probe_every * VERIFY_PERIODS);
+            }
+            (State::Verifying(stream), StreamEvent::Closed(_)) if *stream == id => watch.state = State::Unknown,
+            (State::Checking { stream, incarnation }, StreamEvent::Closed(why)) if *stream == id => {
+                let (incarnation, target) = (*incarnation, watch.target.as_ref().map(|record| record.id()));
+                (watch.state, watch.verify_at) = (State::Unknown, cx.now);
+                if let Some(peer) = target.filter(|peer| why == CloseReason::Refused && self.may_confirm(*peer, incarnation)) {
+                    self.begin_confirmation(cx, peer, incarnation);
+                }
+            }
+            (State::Refused(confirmation), StreamEvent::Opened) if confirmation.control == Some(id) => {
+                confirmation.control = None;
+                self.schedule_suspicion_timer(cx);
+            }
+            _ => {}
+        }
+    }
+
+    fn begin_confirmation(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, incarnation: u64) {
+        let Some(predecessor) = self.members.previous(self.id()) else { return };
+        let control = Some(self.connect_to_port(cx, predecessor));
+        let pending = (0..self.members.live_count()).map(|i| self.members.live_at(i)).filter(|p| *p != peer).collect();
+        let seq = self.next_seq();
+        self.active.port_watch.state =
+            State::Refused(Confirmation { peer, incarnation, seq, since: cx.now, pending, is_repeated: false, control });
+        self.ping_on_all_paths(cx);
+        self.schedule_suspicion_timer(cx);
+    }
+
+    fn ping_on_all_paths(&mut self, cx: &mut Context<'_, Self>) {
+        let State::Refused(Confirmation { peer, seq, ref pending, .. }) = self.active.port_watch.state else { return };
+        pending.iter().for_each(|helper| cx.send(*helper, Message::PingReq { seq, target: peer }));
+        self.send_ping(cx, peer, seq);
+    }
+
+    /// Returns when the pings of a confirmation are due to be repeated, or else when it ends if its evidence is complete.
+    pub(crate) fn confirmation_deadline(&self) -> Option<Time> {
+        let State::Refused(confirmation) = &self.active.port_watch.state else { return None };
+        if !confirmation.is_repeated {
+            return Some(confirmation.since + self.probe_timeout() / 2);
+        }
+        (confirmation.pending.is_empty() && confirmation.control.is_none()).then(|| confirmation.since + self.probe_timeout())
+    }
+
+    /// Takes the step of the confirmation that is due, if any: repeats the pings, or declares the suspect dead.
+    pub(crate) fn advance_confirmation(&mut self, cx: &mut Context<'_, Self>) {
+        let State::Refused(Confirmation { peer, incarnation, since, is_repeated, .. }) = self.active.port_watch.state else {
+            return;
+        };
+        if self.confirmation_deadline().is_none_or(|at| cx.now < at) {
+            return;
+        }
+        let is_silent = self.members.get(peer).is_some_and(|m| m.heard + self.probe_timeout() < since);
+        if !is_silent || !self.may_confirm(peer, incarnation) {
+            self.cancel_confirmation();
+        } else if is_repeated {
+            self.cancel_confirmation();
+            self.declare_dead(cx, peer, incarnation);
+        } else if let State::Refused(confirmation) = &mut self.active.port_watch.state {
+            confirmation.is_repeated = true;
+            self.ping_on_all_paths(cx);
+        }
+    }
+
+    pub(crate) fn on_confirmation_nack(&mut self, cx: &mut Context<'_, Self>, helper: PeerId, seq: u32) {
+        if let Some(State::Refused(confirmation)) = self.active.get_mut().map(|active| &mut active.port_watch.state)
+            && confirmation.seq == seq
+        {
+            confirmation.pending.retain(|other| *other != helper);
+            self.schedule_suspicion_timer(cx);
+        }
+    }
+
+    /// Cancels the confirmation if `seq` acknowledges one of its pings.
+    pub(crate) fn on_confirmation_ack(&mut self, seq: u32) {
+        if matches!(&self.active.port_watch.state, State::Refused(confirmation) if confirmation.seq == seq) {
+            self.cancel_confirmation();
+        }
+    }
+
+    /// Cancels a running confirmation. The suspicion keeps its normal timeout.
+    pub(crate) fn cancel_confirmation(&mut self) {
+        if matches!(self.active.port_watch.state, State::Refused(_)) {
+            self.active.port_watch.state = State::Unknown;
+        }
+    }
+}
