@@ -197,7 +197,8 @@ fn joins_cost_about_one_copy_per_node() {
     assert!(cold < 80 * n * n && one < 400 * n, "endpoint state: {cold} B for a cold start, {one} B for a joiner");
     let [cold, one] = added_bytes(history, state);
     assert!(cold < 65 * n * n && one < 250 * n, "history: {cold} B for a cold start, {one} B for a joiner");
-    assert!(history[0].connections < membership[0].connections + 2 * n && history[1].connections <= 3, "{history:?}");
+    // Two of a joiner's connections are the port checks of failure detection.
+    assert!(history[0].connections < membership[0].connections + 2 * n && history[1].connections <= 5, "{history:?}");
     for cost in history {
         assert!(cost.announced < cost.members + Duration::from_millis(300), "{cost:?}");
         assert!(cost.recorded < Duration::from_secs(1), "{cost:?}");

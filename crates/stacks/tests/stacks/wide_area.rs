@@ -11,6 +11,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 const NODES: u32 = 64;
+/// Single detection times vary by seconds, depending on when the first probe is sent.
+const CRASHES: u32 = 16;
 
 /// Creates an encrypted node with the protocols of a default agent.
 fn agent(start: ProcessStart<'_>) -> Node<Full> {
@@ -41,13 +43,13 @@ fn measure(links: Links) -> (u64, Duration) {
     let idle = (world.total_traffic() - before).bytes() / u64::from(NODES) / 30;
 
     let mut total = Duration::ZERO;
-    for victim in 0..4 {
+    for victim in 0..CRASHES {
         world.unplug(victim);
         let is_known = |world: &mut World<Full>| (victim + 1..NODES).all(|i| !world.protocol(i).swim().contains(id(victim)));
         total += world.run_until(Duration::from_secs(60), is_known).expect("the crash is detected");
         world.run(Duration::from_secs(5));
     }
-    (idle, total / 4)
+    (idle, total / CRASHES)
 }
 
 #[test]
