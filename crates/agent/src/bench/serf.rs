@@ -96,11 +96,13 @@ async fn trial(system: System, options: &SerfOptions, bar: &ProgressBar) -> Resu
         step("joiner");
         let joiner = trial.join(1).await?;
         trial.record_join("joiner", joiner, &idle);
+        step("events");
+        trial.events(options.events, &idle).await?;
+        // The crash comes last, because attempts to reach a dead member add to the idle rate.
         step("crash");
         let detected = trial.cluster.kill_one().await?;
         trial.sample.record("killed_process_ms", detected);
-        step("events");
-        trial.events(options.events, &idle).await
+        anyhow::Ok(())
     };
     steps.await.with_context(|| format!("cannot measure {name}"))?;
     trial.sample.record("false_deaths", trial.cluster.false_deaths().into());
@@ -143,7 +145,6 @@ impl Trial {
 
     async fn events(&mut self, events: u32, idle: &Usage) -> Result<()> {
         self.cluster.log_events().await?;
-        self.cluster.traffic_until_idle(&Usage::default()).await?;
         let (mut times, mut bytes) = (Vec::new(), Vec::new());
         for _ in 0..events {
             let before = self.cluster.meter.read()?;
