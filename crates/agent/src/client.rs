@@ -12,13 +12,21 @@ mod wait;
 use crate::cli::{AggregateCommand, Client, EventCommand, EventOptions, Format, KvCommand, Output, StateCommand, WaitOptions};
 use crate::output;
 use anyhow::{Context, Result};
-use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
+use bruit_api::activity::{Activity, ActivityKind};
+use bruit_api::aggregate::Coverage;
+use bruit_api::events::{NewEvent, SentEvent};
+use bruit_api::failure_detection::Reachability;
+use bruit_api::health::Health;
+use bruit_api::membership::{ForceLeave, Join, Leave, MembershipMode};
+use bruit_api::problem::{ProblemCode, ProblemDetails};
+use bruit_api::process::{Info, NewLogFilter};
+use bruit_api::state::NewValue;
+use bruit_api::tags::TagPatch;
 use bruit_daemon::BAD_CONFIG;
 use bruit_daemon::settings::listing;
-use bruit_http::{BAD_SETTINGS, NOT_SAFE};
-use http::{Reply, Socket};
-use serde_json::{Map, Value, json};
+use http::{Reply, Socket, decode};
+use serde::Serialize;
+use serde_json::Value;
 use std::io::{ErrorKind, Read, Write};
 use std::process::ExitCode;
 
@@ -63,10 +71,13 @@ pub(crate) fn run(command: &Client, agent: Option<String>, format: Output) -> Re
         match command {
             Client::Monitor => monitor(socket, agent, format, &[]).await,
             Client::Aggregate(AggregateCommand::Watch { .. }) => {
-                follow(socket, &request.path, format, |summary| Some(print::aggregate_line(summary))).await
+                follow(socket, &request.path, format, |summary| Ok(Some(print::aggregate_line(&decode(summary)?)))).await
             }
             Client::State(StateCommand::Reset { namespace, .. }) => reset::run(socket, agent, namespace, format).await,
-            Client::State(StateCommand::Watch) => monitor(socket, agent, format, &["state", "state-removed", "lagged"]).await,
+            Client::State(StateCommand::Watch) => {
+                let kinds = [ActivityKind::State, ActivityKind::StateRemoved, ActivityKind::Lagged];
+                monitor(socket, agent, format, &kinds).await
+            }
             Client::State(StateCommand::Rm { keys }) if keys.len() > 1 => remove(agent, keys, format).await,
             Client::State(StateCommand::Set { .. } | StateCommand::Rm { .. }) => {
                 print_reply(command, kv::write_state(agent, &request).await?, format)
@@ -88,8 +99,8 @@ pub(crate) fn run(command: &Client, agent: Option<String>, format: Output) -> Re
 /// Returns whether the agent uses partial membership.
 async fn is_partial(agent: Option<&str>) -> bool {
     let Ok(socket) = find::agent(agent).await else { return false };
-    let info = socket.request(&Request { method: "GET", path: "/v1/info".into(), body: None }).await;
-    info.is_ok_and(|info| info.value["membership"] == "partial")
+    let info = socket.request(&Request::get("/v1/info")).await;
+    info.and_then(Reply::decode::<Info>).is_ok_and(|info| info.membership == MembershipMode::Partial)
 }
 
 /// Runs a `bruit kv` command.
@@ -125,12 +136,27 @@ fn report_failure(Failure { code, text }: Failure) -> ExitCode {
 struct Request {
     method: &'static str,
     path: String,
-    body: Option<Value>,
+    /// The body, as JSON.
+    body: Option<String>,
+}
+
+impl Request {
+    /// Creates a request without a body.
+    fn new(method: &'static str, path: impl Into<String>) -> Request {
+        Request { method, path: path.into(), body: None }
+    }
+
+    fn get(path: impl Into<String>) -> Request {
+        Request::new("GET", path)
+    }
+
+    fn with_body(method: &'static str, path: impl Into<String>, body: &impl Serialize) -> Request {
+        Request { body: Some(serde_json::to_string(body).expect("a request is plain data")), ..Request::new(method, path) }
+    }
 }
 
 fn request(command: &Client) -> Result<Result<Request, Failure>> {
-    let get = |path: &str| Request { method: "GET", path: path.into(), body: None };
-    let send = |method, path: &str, body| Request { method, path: path.into(), body: Some(body) };
+    let get = |path: &str| Request::get(path);
     Ok(Ok(match command {
         Client::Members { name: Some(name), .. } => get(&format!("/v1/members/{}", http::escape(name))),
         Client::Members { status: Some(status), .. } => get(&format!("/v1/members?status={}", http::escape(status))),
@@ -140,9 +166,9 @@ fn request(command: &Client) -> Result<Result<Request, Failure>> {
         Client::Info => get("/v1/info"),
         Client::Health => get(HEALTH_PATH),
         Client::Monitor => get("/v1/stream"),
-        Client::Ping { name } => send("POST", &format!("/v1/members/{}/ping", http::escape(name)), json!({})),
-        Client::Reachability => send("POST", "/v1/reachability", json!({})),
-        Client::Reload => send("POST", "/v1/reload", json!({})),
+        Client::Ping { name } => Request::new("POST", format!("/v1/members/{}/ping", http::escape(name))),
+        Client::Reachability => Request::new("POST", "/v1/reachability"),
+        Client::Reload => Request::new("POST", "/v1/reload"),
         Client::History => get("/v1/history"),
         Client::Keys => get("/v1/keys"),
         Client::Config { .. } => get("/v1/config"),
@@ -150,48 +176,42 @@ fn request(command: &Client) -> Result<Result<Request, Failure>> {
         Client::Aggregate(command) => aggregate::request(command),
         Client::Ring(command) => ring::request(command),
         Client::Log { filter: None } => get("/v1/log"),
-        Client::Log { filter: Some(filter) } => send("PUT", "/v1/log", json!({ "filter": filter })),
-        Client::Join { addresses } => send("POST", "/v1/join", json!({ "addresses": addresses })),
-        Client::Leave { force } => send("POST", "/v1/leave", json!({ "force": force })),
+        Client::Log { filter: Some(filter) } => Request::with_body("PUT", "/v1/log", &NewLogFilter { filter: filter.clone() }),
+        Client::Join { addresses } => Request::with_body("POST", "/v1/join", &Join { addresses: addresses.clone() }),
+        Client::Leave { force } => Request::with_body("POST", "/v1/leave", &Leave { force: *force }),
         Client::ForceLeave { name, prune, force } => {
-            let mut body = json!({ "name": name, "prune": prune });
-            // Older agents always force, and do not accept this field.
-            if *force {
-                body["force"] = json!(true);
-            }
-            send("POST", "/v1/force-leave", body)
+            Request::with_body("POST", "/v1/force-leave", &ForceLeave { name: name.clone(), prune: *prune, force: *force })
         }
         Client::Tags { set, delete } => {
-            let mut patch = Map::new();
+            let mut patch = TagPatch::new();
             for text in set {
                 let Some((key, value)) = text.split_once('=').filter(|x| !x.0.is_empty()) else {
                     return Ok(Err(Failure::new(Failure::USAGE, format!("invalid tag `{text}`: expected key=value"))));
                 };
-                patch.insert(key.into(), value.into());
+                patch.insert(key.into(), Some(value.into()));
             }
-            patch.extend(delete.iter().map(|key| (key.clone(), Value::Null)));
-            send("PATCH", "/v1/tags", Value::Object(patch))
+            patch.extend(delete.iter().map(|key| (key.clone(), None)));
+            Request::with_body("PATCH", "/v1/tags", &patch)
         }
         Client::Event { subcommand: Some(EventCommand::Ls { tree: None }), .. } => get("/v1/events"),
         Client::Event { subcommand: Some(EventCommand::Ls { tree: Some(None) }), .. } => get("/v1/events/tree"),
         Client::Event { subcommand: Some(EventCommand::Ls { tree: Some(Some(id)) }), .. } => {
             get(&format!("/v1/events/tree?id={}", http::escape(id)))
         }
-        Client::Event { subcommand: None, options } => send("POST", "/v1/events", event_body(options)?),
+        Client::Event { subcommand: None, options } => Request::with_body("POST", "/v1/events", &new_event(options)?),
     }))
 }
 
-fn event_body(options: &EventOptions) -> Result<Value> {
-    let payload = BASE64_STANDARD.encode(payload_of(options.payload.as_deref())?);
-    let mut event_body = json!({ "name": options.name, "payload_base64": payload, "to": options.tags });
-    if let Some(node) = &options.node {
-        event_body["node"] = node.as_str().into();
-    }
-    if let Some(share) = options.wait {
-        event_body["wait"] = share.to_string().into();
-        event_body["timeout_ms"] = (options.timeout.as_millis() as u64).into();
-    }
-    Ok(event_body)
+fn new_event(options: &EventOptions) -> Result<NewEvent> {
+    Ok(NewEvent {
+        name: options.name.clone().unwrap_or_default(),
+        payload: None,
+        payload_base64: Some(bruit_api::bytes::to_base64(&payload_of(options.payload.as_deref())?)),
+        to: options.tags.clone(),
+        node: options.node.clone(),
+        wait: options.wait.map(|share| share.to_string()),
+        timeout_ms: options.wait.map(|_| options.timeout.as_millis() as u64),
+    })
 }
 
 fn state_request(command: &StateCommand) -> Request {
@@ -200,16 +220,16 @@ fn state_request(command: &StateCommand) -> Request {
         None => format!("/v1/state/keys/{}", http::escape(key)),
     };
     let by = |node: &Option<String>| node.as_ref().map_or_else(String::new, |n| format!("?node={}", http::escape(n)));
-    let get = |path| Request { method: "GET", path, body: None };
+    let get = Request::get;
     match command {
-        StateCommand::Rm { keys } => Request { method: "DELETE", path: path(keys.first().map_or("", |key| key)), body: None },
-        StateCommand::Set { key, value } => Request { method: "PUT", path: path(key), body: Some(json!({ "value": value })) },
+        StateCommand::Rm { keys } => Request::new("DELETE", path(keys.first().map_or("", |key| key))),
+        StateCommand::Set { key, value } => Request::with_body("PUT", path(key), &NewValue { value: value.clone() }),
         StateCommand::Get { key, node } => get(path(key) + &by(node)),
         StateCommand::Ls { node, phi: true } => get("/v1/phi".to_owned() + &by(node)),
         StateCommand::Ls { node, phi: false } => get("/v1/state".to_owned() + &by(node)),
         StateCommand::Reset { namespace, .. } => get(reset::path(namespace)),
-        StateCommand::Watch => get("/v1/stream".into()),
-        StateCommand::Trace => get("/v1/trace".into()),
+        StateCommand::Watch => get("/v1/stream".to_owned()),
+        StateCommand::Trace => get("/v1/trace".to_owned()),
     }
 }
 
@@ -238,54 +258,63 @@ fn payload_of(text: Option<&str>) -> Result<Vec<u8>> {
 }
 
 fn print_reply(command: &Client, reply: Reply, format: Output) -> Result<ExitCode, Failure> {
-    let Reply { status, value } = reply;
-    if !(200..300).contains(&status) {
-        return Err(error_response(status, &value));
-    }
+    let value = reply.into_body()?;
     match (format, &value) {
-        (Output::Text, _) => print::text(command, &value),
+        (Output::Text, _) => print::text(command, &value)?,
         (Output::Jsonl, Value::Array(all)) => all.iter().for_each(output::json),
         _ if matches!(command, Client::Config { origin: false }) => output::json(&listing::without_origins(&value)),
         _ => output::json(&value),
     }
+    exit_code(command, &value).map(ExitCode::from)
+}
+
+/// Returns the exit code for a successful response, which may still report a failed check or missing members.
+fn exit_code(command: &Client, body: &Value) -> Result<u8, Failure> {
     Ok(match command {
-        Client::Health if value["ok"] != true => ExitCode::FAILURE,
-        // No member matches the filter, which is usually a typo.
-        Client::Event { subcommand: None, .. } if value["addressed"] == 0 => ExitCode::from(Failure::NOT_FOUND),
-        Client::Event { subcommand: None, .. } if value["met"] == false => ExitCode::from(Failure::PARTIAL),
-        Client::Reachability if value["silent"] != json!([]) => ExitCode::from(Failure::PARTIAL),
-        Client::Aggregate(AggregateCommand::Get { .. } | AggregateCommand::Ls { .. }) if value["of"] == 0 => {
-            ExitCode::from(Failure::NOT_FOUND)
-        }
-        Client::Aggregate(_) if value["answered"].as_u64() < value["of"].as_u64() => ExitCode::from(Failure::PARTIAL),
-        _ => ExitCode::SUCCESS,
+        Client::Health if !decode::<Health>(body)?.ok => Failure::FAILED,
+        Client::Event { subcommand: None, .. } => match decode::<SentEvent>(body)? {
+            // No member matches the filter, which is usually a typo.
+            SentEvent { addressed: Some(0), .. } => Failure::NOT_FOUND,
+            SentEvent { met: Some(false), .. } => Failure::PARTIAL,
+            _ => 0,
+        },
+        Client::Reachability if !decode::<Reachability>(body)?.silent.is_empty() => Failure::PARTIAL,
+        Client::Aggregate(AggregateCommand::Get { .. } | AggregateCommand::Ls { .. }) => match decode::<Coverage>(body)? {
+            Coverage { of: 0, .. } => Failure::NOT_FOUND,
+            Coverage { answered, of, .. } if answered < of => Failure::PARTIAL,
+            _ => 0,
+        },
+        _ => 0,
     })
 }
 
-fn error_response(status: u16, problem: &Value) -> Failure {
+fn error_response(reply: &Reply) -> Failure {
+    let (status, ProblemDetails { code: cause, detail, .. }) = (reply.status, reply.problem());
     let code = match status {
         400 => Failure::USAGE,
         401 | 403 => Failure::DENIED,
         404 => Failure::NOT_FOUND,
-        _ if problem["code"] == NOT_SAFE => Failure::PARTIAL,
+        _ if cause == ProblemCode::NotSafe => Failure::PARTIAL,
         408 | 504 => Failure::TIMEOUT,
         409 | 412 => Failure::CONFLICT,
         // The agent has already retried until its own timeout.
-        429 if problem["code"] == "too-many-events" => Failure::TIMEOUT,
-        _ if problem["code"] == BAD_SETTINGS => BAD_CONFIG,
+        429 if cause == ProblemCode::TooManyEvents => Failure::TIMEOUT,
+        _ if cause == ProblemCode::BadConfig => BAD_CONFIG,
         _ => Failure::FAILED,
     };
     // The client only uses routes that an agent of the same version has.
-    let is_unknown_route = status == 405 || problem["code"] == "no-such-route";
+    let is_unknown_route = status == 405 || cause == ProblemCode::NoSuchRoute;
     let hint = if is_unknown_route { "; the agent runs an older version: restart it with this binary" } else { "" };
-    let detail = problem["detail"].as_str().map_or_else(|| format!("the agent returned HTTP {status}"), str::to_owned);
+    let detail = if detail.is_empty() { format!("the agent returned HTTP {status}") } else { detail };
     Failure::new(code, detail + hint)
 }
 
 /// Prints events of the given kinds, or all if `kinds` is empty, until the agent stops or standard output is closed.
-async fn monitor(socket: Socket, agent: Option<&str>, format: Output, kinds: &[&str]) -> Result<ExitCode, Failure> {
-    let wanted = |event: &Value| kinds.is_empty() || kinds.iter().any(|kind| event["kind"] == *kind);
-    let text = |event: &Value| wanted(event).then(|| print::stream_line(event));
+async fn monitor(socket: Socket, agent: Option<&str>, format: Output, kinds: &[ActivityKind]) -> Result<ExitCode, Failure> {
+    let text = |event: &Value| {
+        let activity = activity(event);
+        Ok((kinds.is_empty() || kinds.contains(&activity.kind)).then(|| print::stream_line(&activity)))
+    };
     let mut events = socket.stream("/v1/stream", None).await?;
     let mut resumed_after: Option<String> = None;
     loop {
@@ -300,6 +329,11 @@ async fn monitor(socket: Socket, agent: Option<&str>, format: Output, kinds: &[&
     }
 }
 
+/// Decodes an event of `/v1/stream`. A kind from a newer agent may use a field for another type, so only its name is kept then.
+fn activity(event: &Value) -> Activity {
+    decode(event).unwrap_or_else(|_| Activity::new(ActivityKind::Other(event["kind"].as_str().unwrap_or_default().into())))
+}
+
 /// Reopens the event stream after an id. Returns `None` if the agent has stopped.
 async fn resume(agent: Option<&str>, id: &str) -> Option<http::EventStream> {
     find::agent(agent).await.ok()?.stream("/v1/stream", Some(id)).await.ok()
@@ -310,7 +344,7 @@ async fn follow(
     socket: Socket,
     path: &str,
     format: Output,
-    text: impl Fn(&Value) -> Option<String>,
+    text: impl Fn(&Value) -> Result<Option<String>, Failure>,
 ) -> Result<ExitCode, Failure> {
     print_stream(&mut socket.stream(path, None).await?, format, text).await
 }
@@ -318,10 +352,10 @@ async fn follow(
 async fn print_stream(
     events: &mut http::EventStream,
     format: Output,
-    text: impl Fn(&Value) -> Option<String>,
+    text: impl Fn(&Value) -> Result<Option<String>, Failure>,
 ) -> Result<ExitCode, Failure> {
     while let Some(event) = events.next().await? {
-        let Some(line) = text(&event) else { continue };
+        let Some(line) = text(&event)? else { continue };
         let line = if format == Output::Text { line } else { event.to_string() };
         let mut out = std::io::stdout().lock();
         match writeln!(out, "{line}").and_then(|()| out.flush()) {
@@ -338,6 +372,13 @@ mod tests {
     use super::*;
     use crate::cli::{Cli, Command};
     use clap::Parser;
+    use serde_json::json;
+
+    #[test]
+    fn stream_event_of_a_newer_agent_is_shown_by_its_kind() {
+        assert_eq!(print::stream_line(&activity(&json!({ "kind": "query", "name": "load", "replies": 3 }))), "query load");
+        assert_eq!(print::stream_line(&activity(&json!({ "kind": "query", "value": [1] }))), "query");
+    }
 
     /// With partial membership, nodes that are not neighbours are counted but not named.
     #[test]

@@ -14,12 +14,13 @@ use crate::cli::{DemoOptions, Format};
 use crate::output;
 use anyhow::Result;
 use bruit::Profile;
+use bruit_api::demo::SceneResult;
 use bruit_observer::Observer;
 use cluster::Cluster;
 use command::CommandRequest;
 use scenes::Scene;
 use serde_json::json;
-use stage::{CurrentScene, Outcome, SceneResult, Stage};
+use stage::{CurrentScene, Outcome, Stage};
 use std::process::ExitCode;
 use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
@@ -61,7 +62,7 @@ async fn start(options: &DemoOptions) -> Result<(Stage, SceneResult, watch::Rece
     stage.cluster.start(options.nodes, options.port).await?;
     let seen = format!("{} nodes, the first on {}", options.nodes, stage.cluster.slots[0].at);
     let played = stage.end(Outcome::new(true, seen));
-    stage.cluster.observer.record_scene(json!(played));
+    stage.cluster.observer.record_scene(played.clone());
     Ok((stage, played, shown))
 }
 
@@ -69,7 +70,7 @@ async fn play(stage: &mut Stage, scene: &Scene) -> Result<SceneResult> {
     stage.begin(scene.step, scene.claim, scene.bound());
     let outcome = (scene.play)(stage).await?;
     let played = stage.end(outcome);
-    stage.cluster.observer.record_scene(json!(played));
+    stage.cluster.observer.record_scene(played.clone());
     Ok(played)
 }
 
@@ -165,7 +166,7 @@ async fn print(played: &SceneResult, format: Format) {
     let played = played.clone();
     let printed = spawn_blocking(move || match format {
         Format::Json => output::json(&played),
-        Format::Text => println!("{played}"),
+        Format::Text => println!("{}", stage::result_line(&played)),
     });
     // A closed pipe exits the process from within the task.
     let _ = printed.await;

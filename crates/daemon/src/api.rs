@@ -15,10 +15,7 @@ use std::sync::Arc;
 
 pub use parameters::refuse_undeclared_parameters;
 
-/// The OpenAPI 3.1 description of the API.
-pub const OPENAPI: &str = include_str!("api/openapi.json");
-
-/// Returns the agent's route table. A test checks that `openapi.json` describes every route.
+/// Returns the agent's route table. A test checks that the OpenAPI document describes every route.
 pub fn routes() -> Routes<Arc<Agent>> {
     FEATURES.iter().flat_map(|feature| (feature.routes)()).collect()
 }

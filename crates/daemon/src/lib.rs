@@ -18,7 +18,7 @@ pub mod socket_path;
 mod startup;
 mod supervisor;
 
-pub use api::{OPENAPI, refuse_undeclared_parameters, routes};
+pub use api::{refuse_undeclared_parameters, routes};
 pub use features::aggregate::function as aggregate_fn;
 pub use features::kv::change as kv;
 

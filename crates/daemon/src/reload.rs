@@ -5,6 +5,7 @@ use crate::agent::{Agent, Phase};
 use crate::features::FEATURES;
 use crate::settings::{self, Fault, Faults, Loaded, Location, Running, SETTINGS};
 use bruit::CallError;
+use bruit_api::process::Reloaded;
 use sd_notify::NotifyState;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,15 +18,6 @@ const LOG: &str = "bruit::agent::reload";
 /// one name server.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The result of a successful reload.
-#[derive(Debug, PartialEq, Eq, serde::Serialize)]
-pub(super) struct Outcome {
-    /// The changed settings that took effect immediately.
-    changed: Vec<&'static str>,
-    /// The changed settings that take effect after a restart.
-    restart: Vec<&'static str>,
-}
-
 /// The reason that a reload was rejected.
 #[derive(Debug)]
 pub(super) enum Refused {
@@ -33,7 +25,7 @@ pub(super) enum Refused {
     Node(CallError),
 }
 
-pub(super) async fn reload(agent: &Agent) -> Result<Outcome, Refused> {
+pub(super) async fn reload(agent: &Agent) -> Result<Reloaded, Refused> {
     supervisor::notify_reloading();
     let done = match read(agent).await {
         Ok((_guard, read)) => apply(agent, read).await,
@@ -43,7 +35,7 @@ pub(super) async fn reload(agent: &Agent) -> Result<Outcome, Refused> {
         supervisor::notify(&[NotifyState::Ready]);
     }
     match &done {
-        Ok(Outcome { changed, restart }) => {
+        Ok(Reloaded { changed, restart }) => {
             info!(target: LOG, changed = changed.join(", "), restart = restart.join(", "), "reloaded")
         }
         Err(Refused::Settings(faults)) => {
@@ -90,18 +82,23 @@ async fn read(agent: &Agent) -> Result<(OwnedMutexGuard<()>, Loaded), Faults> {
     Err(faults)
 }
 
-async fn apply(agent: &Agent, read: Loaded) -> Result<Outcome, Refused> {
+async fn apply(agent: &Agent, read: Loaded) -> Result<Reloaded, Refused> {
     log_faults(&read.warnings);
     let running = agent.loaded();
     let differs = |live: bool| {
-        SETTINGS.iter().filter(|k| k.reload.is_some() == live && !running.same_value(&read, k)).map(|k| k.name).collect()
+        SETTINGS
+            .iter()
+            .filter(|k| k.reload.is_some() == live && !running.same_value(&read, k))
+            .map(|k| k.name)
+            .collect::<Vec<_>>()
     };
-    let outcome = Outcome { changed: differs(true), restart: differs(false) };
+    let (changed, restart) = (differs(true), differs(false));
     for feature in FEATURES {
-        (feature.reload)(agent, &read.settings, &outcome.changed).await.map_err(Refused::Node)?;
+        (feature.reload)(agent, &read.settings, &changed).await.map_err(Refused::Node)?;
     }
     agent.replace(merge_reloadable(&running, read));
-    Ok(outcome)
+    let owned = |names: Vec<&str>| names.into_iter().map(str::to_owned).collect();
+    Ok(Reloaded { changed: owned(changed), restart: owned(restart) })
 }
 
 /// Returns the running settings, updated with the new values of the reloadable settings.

@@ -78,7 +78,7 @@ pub(super) async fn report_status(agent: Arc<Agent>) {
             // A graceful leave has its own timeout.
             return;
         }
-        let census = census(&members).into_iter().filter(|x| x.1 > 0).map(|(status, n)| format!("{n} {status}"));
+        let census = census(&members).by_status().into_iter().filter(|x| x.1 > 0).map(|(status, n)| format!("{n} {status}"));
         let mut status = census.collect::<Vec<_>>().join(", ");
         let Ok(health) = Health::of(&agent).await else { return };
         if !health.ready {

@@ -16,6 +16,6 @@ pub use connection_limit::ConnectionLimit;
 pub use descriptors::{connections, raise_descriptors};
 pub use extract::{Body, Path, Query, body_bytes, body_json};
 pub use files::Files;
-pub use problem::{BAD_SETTINGS, JsonResult, NOT_SAFE, NOT_WHOLE, Problem, STARTING, abridge};
+pub use problem::{JsonResult, NOT_SAFE, Problem, STARTING, abridge};
 pub use router::{MAX_BODY, Routes, guarded, router};
 pub use server::{Listener, SHUTDOWN_GRACE_PERIOD, Server};

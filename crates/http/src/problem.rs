@@ -4,14 +4,14 @@ use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use bruit::stacks::{aggregate, events, kv, state, swim};
 use bruit::{CallError, JoinError, Stopped};
-use serde_json::{Value, json};
+use bruit_api::problem::{ProblemDetails, SettingError};
 use std::borrow::Cow;
 
 /// The problem code for invalid settings. CLI clients exit with 78.
-pub const BAD_SETTINGS: &str = "bad-config";
+const BAD_SETTINGS: &str = "bad-config";
 
 /// The problem code for a node that does not yet have a complete copy of the key-value store.
-pub const NOT_WHOLE: &str = "not-whole";
+const NOT_WHOLE: &str = "not-whole";
 /// The problem code for data that was written locally but not acknowledged by enough replicas in time.
 pub const NOT_SAFE: &str = "not-safe";
 
@@ -32,7 +32,7 @@ pub fn abridge(text: &str) -> Cow<'_, str> {
 }
 
 /// The result type of handlers that respond with JSON.
-pub type JsonResult = Result<axum::Json<Value>, Problem>;
+pub type JsonResult<T> = Result<axum::Json<T>, Problem>;
 
 /// An API error. Its type URI is `urn:bruit:problem:` followed by the code. The meaning of a code never changes.
 #[derive(Debug)]
@@ -40,14 +40,14 @@ pub struct Problem {
     status: StatusCode,
     code: &'static str,
     detail: String,
-    /// Extension members (RFC 9457 section 3.2).
-    extensions: Vec<(&'static str, Value)>,
+    deleted: Option<usize>,
+    errors: Option<Vec<SettingError>>,
 }
 
 impl Problem {
     /// Creates a problem with a machine-readable `code` and a human-readable `detail`.
     pub fn new(status: StatusCode, code: &'static str, detail: impl Into<String>) -> Problem {
-        Problem { status, code, detail: detail.into(), extensions: Vec::new() }
+        Problem { status, code, detail: detail.into(), deleted: None, errors: None }
     }
 
     /// Returns the human-readable description of the error.
@@ -70,16 +70,15 @@ impl Problem {
         Problem { detail: format!("{subject}: {}", self.detail), ..self }
     }
 
-    /// Adds an extension member for programs to read.
+    /// Adds the number of keys that a delete by prefix removed before it failed.
     #[must_use]
-    pub fn with(mut self, name: &'static str, value: impl Into<Value>) -> Problem {
-        self.extensions.push((name, value.into()));
-        self
+    pub fn with_deleted(self, keys: usize) -> Problem {
+        Problem { deleted: Some(keys), ..self }
     }
 
     /// Creates a problem for invalid settings. `errors` lists the individual errors.
-    pub fn bad_settings(detail: String, errors: Value) -> Problem {
-        Problem::new(StatusCode::UNPROCESSABLE_ENTITY, BAD_SETTINGS, detail).with("errors", errors)
+    pub fn bad_settings(detail: String, errors: Vec<SettingError>) -> Problem {
+        Problem { errors: Some(errors), ..Problem::new(StatusCode::UNPROCESSABLE_ENTITY, BAD_SETTINGS, detail) }
     }
 
     /// Creates a 404 problem for an unknown member name.
@@ -90,19 +89,11 @@ impl Problem {
 
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
-        let Problem { status, code, detail, extensions } = self;
-        let mut body = json!({
-            "type": format!("urn:bruit:problem:{code}"),
-            "title": code.replace('-', " "),
-            "status": status.as_u16(),
-            "code": code,
-            "detail": detail,
-        });
-        for (name, value) in extensions {
-            body[name] = value;
-        }
+        let Problem { status, code, detail, deleted, errors } = self;
+        let (uri, title) = (format!("urn:bruit:problem:{code}"), code.replace('-', " "));
+        let body = ProblemDetails { uri, title, status: status.as_u16(), code: code.into(), detail, deleted, errors };
         let kind = HeaderValue::from_static("application/problem+json");
-        let mut response = (status, [(header::CONTENT_TYPE, kind)], body.to_string()).into_response();
+        let mut response = (status, [(header::CONTENT_TYPE, kind)], axum::Json(body)).into_response();
         if status == StatusCode::TOO_MANY_REQUESTS || [NOT_WHOLE, STARTING].contains(&code) {
             response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
         }

@@ -4,16 +4,11 @@ use super::Observer;
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use bruit::Node;
+use bruit_api::observer::AtQuery;
 use bruit_http::{Problem, Query};
-use serde::Deserialize;
 
 /// The node named by `?at=NAME`, which defaults to the agent's local node. The node is neither stopped nor paused.
 pub(crate) struct At(pub(crate) Node);
-
-#[derive(Deserialize)]
-struct AtQuery {
-    at: Option<String>,
-}
 
 impl FromRequestParts<Observer> for At {
     type Rejection = Problem;

@@ -1,8 +1,8 @@
 //! A bounded, numbered log of recent node events, shared by all readers. Each reader holds only a sequence number, so a slow
 //! reader costs no memory: it is notified of the entries that it missed.
 
-use super::json;
-use serde_json::Value;
+use crate::activity;
+use bruit_api::activity::{Activity, ActivityKind};
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -14,7 +14,8 @@ use tokio::sync::watch;
 pub(crate) const MAX_ENTRIES: usize = 8192;
 
 /// The entry kinds that report a member's status change, each with the new status.
-const TRANSITIONS: [(&str, &str); 4] = [("up", "alive"), ("suspect", "suspect"), ("dead", "dead"), ("left", "left")];
+const TRANSITIONS: [(ActivityKind, &str); 4] =
+    [(ActivityKind::Up, "alive"), (ActivityKind::Suspect, "suspect"), (ActivityKind::Dead, "dead"), (ActivityKind::Left, "left")];
 
 /// The minimum interval between reports of the same join failure. An isolated node retries every four seconds.
 const JOIN_FAILURE_INTERVAL: Duration = Duration::from_secs(60);
@@ -26,7 +27,7 @@ const MAX_JOIN_FAILURES: usize = 256;
 pub(crate) struct Entry {
     pub(crate) number: u64,
     /// The entry's kind, such as `up`, `dead` or `event`.
-    pub(crate) kind: &'static str,
+    pub(crate) kind: ActivityKind,
     /// The entry's JSON, serialised once for all readers.
     pub(crate) data: String,
 }
@@ -47,9 +48,9 @@ struct JoinFailures(VecDeque<(String, Instant)>);
 impl JoinFailures {
     /// Returns whether to report a failure, and records it if so. Failures are identified by node, seed and reason. All
     /// addresses of one DNS name count as the same seed.
-    fn should_report(&mut self, data: &Value, now: Instant) -> bool {
-        let seed = if data["seed"].is_null() { &data["address"] } else { &data["seed"] };
-        let failure = format!("{} {seed} {}", data["at"], data["why"]);
+    fn should_report(&mut self, data: &Activity, now: Instant) -> bool {
+        let seed = data.seed.as_ref().or(data.address.as_ref());
+        let failure = format!("{:?} {seed:?} {:?}", data.at, data.why);
         self.0.retain(|(_, at)| now.duration_since(*at) < JOIN_FAILURE_INTERVAL);
         let is_new = self.0.iter().all(|(reported, _)| *reported != failure);
         if is_new {
@@ -127,13 +128,13 @@ impl Journal {
     }
 
     /// Appends an entry and logs it. Repeated join failures are rate-limited.
-    pub(crate) fn add(&self, kind: &'static str, data: &Value) {
+    pub(crate) fn add(&self, data: &Activity) {
         let failures = || self.failures.lock().unwrap_or_else(PoisonError::into_inner);
-        if kind == "join-failed" && !failures().should_report(data, Instant::now()) {
+        if data.kind == ActivityKind::JoinFailed && !failures().should_report(data, Instant::now()) {
             return;
         }
-        json::log(kind, data);
-        if let Some(i) = TRANSITIONS.iter().position(|x| x.0 == kind) {
+        activity::log(data);
+        if let Some(i) = TRANSITIONS.iter().position(|x| x.0 == data.kind) {
             self.transitions[i].fetch_add(1, Ordering::Relaxed);
         }
         let mut entries = self.entries();
@@ -142,7 +143,7 @@ impl Journal {
         if entries.len() == MAX_ENTRIES {
             entries.pop_front();
         }
-        entries.push_back(Arc::new(Entry { number, kind, data: data.to_string() }));
+        entries.push_back(Arc::new(Entry { number, kind: data.kind.clone(), data: activity::to_json(data) }));
         self.newest.send_replace(number);
     }
 
@@ -163,7 +164,7 @@ mod tests {
     #[tokio::test]
     async fn slow_reader_gets_the_number_of_missed_entries() {
         let journal = Journal::new(1);
-        (0..MAX_ENTRIES + 10).for_each(|_| journal.add("up", &Value::Null));
+        (0..MAX_ENTRIES + 10).for_each(|_| journal.add(&Activity::new(ActivityKind::Up)));
         assert!(matches!(journal.next(0).await, ReadResult::Lagged(10)));
         assert!(matches!(journal.next(10).await, ReadResult::Entry(e) if e.number == 11));
         assert_eq!(journal.entries().len(), MAX_ENTRIES);
@@ -173,7 +174,12 @@ mod tests {
     fn repeated_join_failure_is_reported_once_a_minute_or_on_a_new_reason() {
         let (mut failures, start) = (JoinFailures::default(), Instant::now());
         let mut at = |second, address: &str, seed: Option<&str>, why: &str| {
-            let data = serde_json::json!({ "at": "a", "address": address, "seed": seed, "why": why });
+            let data = Activity {
+                address: Some(address.into()),
+                seed: seed.map(Into::into),
+                why: Some(why.into()),
+                ..Activity::default()
+            };
             failures.should_report(&data, start + Duration::from_secs(second))
         };
         assert!(at(0, "10.0.0.1:1", None, "refused") && at(1, "10.0.0.2:1", None, "refused"));
@@ -187,7 +193,7 @@ mod tests {
     #[tokio::test]
     async fn closed_journal_ends_after_the_last_entry() {
         let journal = Journal::new(1);
-        journal.add("up", &Value::Null);
+        journal.add(&Activity::new(ActivityKind::Up));
         journal.close();
         assert!(matches!(journal.next(0).await, ReadResult::Entry(_)));
         assert!(matches!(journal.next(1).await, ReadResult::End));
@@ -208,7 +214,7 @@ mod tests {
         while journal.newest() < 2 * bruit::EVENT_QUEUE_CAPACITY as u64 {
             let event = source.next().await.expect("the node runs");
             assert!(!matches!(event, bruit::Event::Lagged(_)), "{event:?}");
-            journal.add("infection", &Value::Null);
+            journal.add(&Activity::new(ActivityKind::Infection));
         }
         assert!(matches!(journal.next(0).await, ReadResult::Entry(entry) if entry.number == 1));
     }

@@ -1,10 +1,11 @@
 //! Observes a set of nodes, records their events, and serves the web page and API routes that show them. An agent watches its
 //! local node and the demo watches all of its nodes, using the same implementation.
 
+mod activity;
 mod at;
+mod convert;
 mod infections;
 mod journal;
-mod json;
 mod names;
 mod packets;
 mod page;
@@ -14,9 +15,9 @@ mod stream;
 mod view;
 mod watched;
 
+pub use convert::{addresses, census, member, rounded, state_value, status, tags, unix_ms, zone};
 pub use infections::Coverage;
 pub use journal::Journal;
-pub use json::{census, key, member, merge, rounded, state_value, status, unix_ms, zone};
 pub use names::Names;
 pub use page::file as page_file;
 pub use routes::routes;
@@ -26,16 +27,17 @@ pub use watched::{RunState, Watched};
 
 use axum::http::StatusCode;
 use bruit::{Event, Events, Membership, Node};
+use bruit_api::activity::{Activity, ActivityKind, Size};
+use bruit_api::demo::SceneResult;
 use bruit_http::Problem;
 use infections::Infections;
 use names::Departed;
 use packets::Packets;
-use serde_json::json;
 use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 use tokio::sync::Semaphore;
 
 /// A handle to the watched nodes and their recorded events. Clones share the same state.
@@ -59,7 +61,7 @@ pub struct Observed {
     /// The packet loss that the demo injects, in percent.
     loss: AtomicU32,
     /// The results of the demo scenes played so far. Each scene runs once, so there are about a dozen.
-    scenes: Mutex<Vec<serde_json::Value>>,
+    scenes: Mutex<Vec<SceneResult>>,
     /// The maximum number of open streams, and a semaphore with the remaining capacity.
     streams: (usize, Semaphore),
 }
@@ -115,19 +117,19 @@ impl Observer {
         let mut departed = Departed::default();
         while let Some(event) = source.next().await {
             on_event(&event);
-            if let Some((kind, mut data)) = json::describe(node, &event).await {
+            if let Some(mut data) = activity::describe(node, &event).await {
                 match event {
                     Event::Down(member) | Event::Left(member) => departed.insert(member.record.name()),
                     Event::StateRemoved { node: owner, .. } => {
                         if let Some(name) = departed.name(owner) {
-                            data["node"] = name.into();
+                            data.node = Some(name.into());
                         }
                     }
                     Event::Delivered(_) => lock(&self.infections).delivered(node.name(), &data),
                     Event::Quiet(_) => lock(&self.infections).stopped_forwarding(node.name(), &data),
                     _ => {}
                 }
-                self.journal.add(kind, &data);
+                self.journal.add(&data);
             }
         }
     }
@@ -155,13 +157,14 @@ impl Observed {
             watched.node = None;
         }
         drop(all);
-        self.record("runs", json!({ "at": name, "node": name, "runs": run_state.as_str() }));
+        let (node, runs) = (Some(name.to_owned()), Some(run_state.as_str().into()));
+        self.journal.add(&Activity { at: node.clone(), node, runs, ..activity::now(ActivityKind::RunState) });
     }
 
     /// Records the packet loss that the demo injects from now on, in percent.
     pub fn set_loss(&self, percent: u32) {
         self.loss.store(percent, Ordering::Relaxed);
-        self.record("loss", json!({ "percent": percent }));
+        self.journal.add(&Activity { percent: Some(percent), ..activity::now(ActivityKind::Loss) });
     }
 
     /// Returns all watched nodes, in the natural order of their names.
@@ -181,26 +184,30 @@ impl Observed {
         watched.queryable().cloned().ok_or_else(not_running)
     }
 
-    /// Adds a journal entry that does not come from a node's event stream.
-    pub fn record(&self, kind: &'static str, mut data: serde_json::Value) {
-        merge(&mut data, json!({ "kind": kind, "at_ms": unix_ms(SystemTime::now()) }));
-        self.journal.add(kind, &data);
-    }
-
     /// Returns how far the event with this id has spread among the watched nodes.
     pub fn coverage(&self, event: &str) -> Coverage {
         lock(&self.infections).coverage(event)
     }
 
     /// Records the result of a demo scene.
-    pub fn record_scene(&self, scene: serde_json::Value) {
+    pub fn record_scene(&self, scene: SceneResult) {
         lock(&self.scenes).push(scene.clone());
-        self.record("scene", scene);
+        self.journal.add(&Activity {
+            step: Some(scene.step),
+            claim: Some(scene.claim),
+            seen: Some(scene.seen),
+            bound: Some(scene.bound),
+            done: Some(scene.done),
+            ok: Some(scene.ok),
+            ms: Some(scene.ms),
+            bytes: Some(Size::Total(scene.bytes)),
+            ..activity::now(ActivityKind::Scene)
+        });
     }
 
     /// Returns the results of the demo scenes played so far.
-    pub fn scenes(&self) -> serde_json::Value {
-        lock(&self.scenes).iter().cloned().collect()
+    pub fn scenes(&self) -> Vec<SceneResult> {
+        lock(&self.scenes).clone()
     }
 
     /// Returns the number of open streams.

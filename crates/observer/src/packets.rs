@@ -7,6 +7,7 @@ mod tap;
 pub(super) use tap::recent_decoded;
 
 use super::{Observer, lock};
+use bruit_api::activity::ActivityKind;
 use sampler::Sampler;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -26,7 +27,7 @@ const BUFFERED_SAMPLES: usize = 1_024;
 const QUERY_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The kind and JSON data of a stream event that is broadcast but not stored in the journal.
-pub(super) type Sample = Arc<(&'static str, String)>;
+pub(super) type Sample = Arc<(ActivityKind, String)>;
 
 /// The shared state of packet sampling.
 #[derive(Debug)]

@@ -3,8 +3,8 @@
 use super::Watched;
 use bruit::proto::Time;
 use bruit::{Full, Node, Query};
+use bruit_api::activity::{self as api, StandingQuery};
 use futures_util::future::join_all;
-use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -22,20 +22,20 @@ struct Estimate {
     average: Option<f64>,
 }
 
-/// Returns the standing queries that have a current average, each with the values at every node, as JSON.
-pub(super) async fn snapshot(nodes: &[Watched]) -> Value {
+/// Returns the standing queries that have a current average, each with the values at every node.
+pub(super) async fn snapshot(nodes: &[Watched]) -> Vec<StandingQuery> {
     let available = nodes.iter().filter_map(|watched| Some((&watched.name, watched.queryable()?)));
     let responses = join_all(available.map(|(name, node)| async move { (name, fetch_estimates(node).await) })).await;
-    let mut all: BTreeMap<(String, String), (bool, Map<String, Value>)> = BTreeMap::new();
+    let mut all: BTreeMap<(String, String), (bool, BTreeMap<String, api::Estimate>)> = BTreeMap::new();
     for (name, Estimate { key, own, average }) in
         responses.into_iter().flat_map(|(name, estimates)| estimates.into_iter().map(move |estimate| (name, estimate)))
     {
         let (has_average, nodes) = all.entry(key).or_default();
         *has_average |= average.is_some();
-        nodes.insert(name.clone(), json!({ "own": own, "average": average }));
+        nodes.insert(name.clone(), api::Estimate { own, average });
     }
     let current = all.into_iter().filter(|(_, (has_average, _))| *has_average);
-    current.map(|((gauge, group), (_, nodes))| json!({ "number": gauge, "group": group, "nodes": nodes })).collect()
+    current.map(|((number, group), (_, nodes))| StandingQuery { number, group, nodes }).collect()
 }
 
 async fn fetch_estimates(node: &Node) -> Vec<Estimate> {

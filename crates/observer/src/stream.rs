@@ -4,13 +4,13 @@
 use super::Observer;
 use super::journal::{Entry, ReadResult};
 use super::packets::Subscription;
+use crate::activity::{lagged, to_json};
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::sse::{Event, KeepAlive, Sse};
+use bruit_api::activity::{Activity, ActivityKind, Missed, StreamQuery};
 use bruit_http::{Problem, Query};
 use futures_util::{Stream, stream};
-use serde::Deserialize;
-use serde_json::json;
 use std::convert::Infallible;
 use std::future::pending;
 use tokio::sync::SemaphorePermit;
@@ -31,13 +31,6 @@ enum First {
     Id,
     /// A `lagged` event, because the client's last id is from a previous run of the agent.
     Restarted,
-}
-
-#[derive(Deserialize)]
-pub(super) struct StreamQuery {
-    /// The number of packets to sample per second at each watched node.
-    #[serde(default)]
-    packets: u32,
 }
 
 pub(super) async fn stream(
@@ -88,7 +81,9 @@ impl Reader {
         let id = |reader: &Reader| reader.observer.journal.id(reader.after);
         match self.first.take() {
             Some(First::Id) => return Some(Event::default().id(id(self))),
-            Some(First::Restarted) => return Some(lagged(json!({ "kind": "lagged", "restarted": true })).id(id(self))),
+            Some(First::Restarted) => {
+                return Some(event(&Activity { restarted: Some(true), ..Activity::new(ActivityKind::Lagged) }).id(id(self)));
+            }
             None => {}
         }
         let result = tokio::select! {
@@ -103,7 +98,7 @@ impl Reader {
             }
             ReadResult::Lagged(n) => {
                 self.after += n;
-                Some(lagged(json!({ "kind": "lagged", "missed": n })).id(id(self)))
+                Some(event(&lagged(n)).id(id(self)))
             }
             ReadResult::End => None,
         }
@@ -114,18 +109,18 @@ impl Reader {
 async fn next_sample(packets: &mut Option<Subscription>) -> Event {
     let Some(subscription) = packets else { return pending().await };
     match subscription.receiver.recv().await {
-        Ok(sample) => Event::default().event(sample.0).data(&sample.1),
-        Err(RecvError::Lagged(n)) => lagged(json!({ "kind": "lagged", "missed": n, "of": "packets" })),
+        Ok(sample) => Event::default().event(sample.0.as_str()).data(&sample.1),
+        Err(RecvError::Lagged(n)) => event(&Activity { of: Some(Missed::Packets), ..lagged(n) }),
         Err(RecvError::Closed) => pending().await,
     }
 }
 
 fn entry_event(id: String, entry: &Entry) -> Event {
-    Event::default().id(id).event(entry.kind).data(&entry.data)
+    Event::default().id(id).event(entry.kind.as_str()).data(&entry.data)
 }
 
-fn lagged(data: serde_json::Value) -> Event {
-    Event::default().event("lagged").data(data.to_string())
+fn event(activity: &Activity) -> Event {
+    Event::default().event(activity.kind.as_str()).data(to_json(activity))
 }
 
 fn parse(id: &str) -> Option<(u64, u64)> {

@@ -1,16 +1,16 @@
 //! Snapshots of the watched nodes' membership views and internal state.
 
-use super::json::{self, status, unix_ms};
-use super::{Observer, RunState, Watched, lock, packets};
+use super::convert::{self, status, unix_ms};
+use super::{Observer, Watched, lock, packets};
 use crate::rounded;
 use axum::Json;
 use axum::extract::State;
 use bruit::proto::{Protocol, Time};
 use bruit::stacks::beside;
 use bruit::{Full, Node, PeerId, Record, Status};
+use bruit_api::observer::{self as api, NodeDetails, Picture, PictureNode, Timer};
 use bruit_http::{JsonResult, Path};
 use futures_util::future::join_all;
-use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -71,36 +71,28 @@ impl Observer {
     }
 }
 
-pub(super) async fn picture(State(observer): State<Observer>) -> JsonResult {
+pub(super) async fn picture(State(observer): State<Observer>) -> JsonResult<Picture> {
     // Read the journal position first, so that a client that resumes from it misses no change.
     let entry = observer.journal.id(observer.journal.newest());
     let watched = observer.watched_nodes();
     let views = observer.views(&watched).await;
     let names = names(&views);
-    let mut views_json = Map::new();
-    for (node, view) in watched.iter().zip(&views) {
-        if let Some(view) = view {
-            views_json.insert(
-                node.name.clone(),
-                view.values().map(|member| (member.name(), member_view_json(member, &names))).collect(),
-            );
-        }
-    }
+    let convert = |view: &View| view.values().map(|member| (member.name(), member_view(member, &names))).collect();
     let infections = lock(&observer.infections);
-    Ok(Json(json!({
-        "demo": observer.is_demo(),
-        "me": observer.local_name,
-        "membership": format!("{:?}", observer.membership).to_lowercase(),
-        "ring": watched.iter().filter_map(Watched::queryable).any(|node| node.ring().snapshot().is_ok()),
-        "entry": entry,
-        "now_ms": unix_ms(SystemTime::now()),
-        "round_ms": observer.round.as_millis() as u64,
-        "loss": observer.loss.load(Ordering::Relaxed),
-        "nodes": nodes(&watched, &views),
-        "views": views_json,
-        "events": infections.events(),
-        "infections": infections.infections(),
-    })))
+    Ok(Json(Picture {
+        demo: observer.is_demo(),
+        me: observer.local_name.clone(),
+        membership: format!("{:?}", observer.membership).to_lowercase().as_str().into(),
+        ring: watched.iter().filter_map(Watched::queryable).any(|node| node.ring().snapshot().is_ok()),
+        entry,
+        now_ms: unix_ms(SystemTime::now()),
+        round_ms: observer.round.as_millis() as u64,
+        loss: observer.loss.load(Ordering::Relaxed),
+        nodes: nodes(&watched, &views),
+        views: watched.iter().zip(&views).filter_map(|(node, view)| Some((node.name.clone(), convert(view.as_ref()?)))).collect(),
+        events: infections.events(),
+        infections: infections.infections(),
+    }))
 }
 
 impl MemberView {
@@ -109,16 +101,15 @@ impl MemberView {
     }
 }
 
-fn member_view_json(member: &MemberView, names: &BTreeMap<PeerId, String>) -> Value {
+fn member_view(member: &MemberView, names: &BTreeMap<PeerId, String>) -> api::MemberView {
     let name = |id: &PeerId| names.get(id).cloned().unwrap_or_else(|| format!("{id:?}"));
-    let suspected = member.status == Status::Suspect;
-    json!({
-        "status": status(member.status),
-        "incarnation": member.incarnation,
-        "since_ms": member.since.as_millis() as u64,
-        "by": suspected.then(|| member.by.iter().map(name).collect::<Vec<_>>()),
-        "phi": member.phi.map(rounded),
-    })
+    api::MemberView {
+        status: status(member.status),
+        incarnation: member.incarnation,
+        since_ms: member.since.as_millis() as u64,
+        by: (member.status == Status::Suspect).then(|| member.by.iter().map(name).collect()),
+        phi: member.phi.map(rounded),
+    }
 }
 
 /// Returns the name of every member that appears in any view.
@@ -127,46 +118,46 @@ fn names(views: &[Option<View>]) -> BTreeMap<PeerId, String> {
 }
 
 /// Lists the watched nodes in order, followed by the other members in their views.
-fn nodes(watched: &[Watched], views: &[Option<View>]) -> Vec<Value> {
-    let own = watched.iter().map(
-        |node| json!({ "name": node.name, "address": node.address, "zone": node.zone, "watched": true, "runs": node.run_state.as_str() }),
-    );
+fn nodes(watched: &[Watched], views: &[Option<View>]) -> Vec<PictureNode> {
+    let own = watched.iter().map(|node| PictureNode {
+        name: node.name.clone(),
+        address: Some(node.address.to_string()),
+        zone: node.zone.clone(),
+        watched: true,
+        runs: node.run_state.as_str().into(),
+    });
     let known: BTreeMap<&str, &MemberView> =
         views.iter().flatten().flatten().map(|(_, member)| (member.record.name(), member)).collect();
-    let others = known.into_iter().filter(|x| !watched.iter().any(|node| node.name == x.0)).map(|(name, member)| {
-        let (at, zone) = (member.record.addresses().first(), member.record.tags().get("zone"));
-        json!({ "name": name, "address": at, "zone": zone, "watched": false, "runs": RunState::Running.as_str() })
+    let others = known.into_iter().filter(|x| !watched.iter().any(|node| node.name == x.0)).map(|(name, member)| PictureNode {
+        name: name.into(),
+        address: member.record.addresses().first().map(ToString::to_string),
+        zone: member.record.tags().get("zone").map(str::to_owned),
+        watched: false,
+        runs: api::RunState::Running,
     });
     own.chain(others).collect()
 }
 
 /// Returns the details of one watched node: its members, timers, store sizes and recent packets.
-pub(super) async fn node(State(observer): State<Observer>, Path(name): Path<String>) -> JsonResult {
+pub(super) async fn node(State(observer): State<Observer>, Path(name): Path<String>) -> JsonResult<NodeDetails> {
     let node = observer.node(Some(&name))?;
     observer.lease(&name);
     let (members, now) = (node.members().await?, node.now());
-    let mut view: Vec<Value> = members.iter().map(|m| json::member(m, now)).collect();
-    view.sort_by(|a, b| a["name"].as_str().cmp(&b["name"].as_str()));
-    let (health, store_sizes) = node.handle().inspect(|full| (full.swim().health(), store_sizes(full))).await?;
+    let mut view: Vec<_> = members.iter().map(|m| convert::member(m, now)).collect();
+    view.sort_by(|a, b| a.name.cmp(&b.name));
+    let (health, queue) = node.handle().inspect(|full| (full.swim().health(), store_sizes(full))).await?;
     let timers = node.handle().timers().await?;
-    let timers = timers.iter().map(|(name, left)| json!({ "name": timer_name(name), "in_ms": left.as_millis() as u64 }));
-    Ok(Json(json!({
-        "name": name,
-        "health": health,
-        "view": view,
-        "timers": timers.collect::<Vec<_>>(),
-        "queue": store_sizes,
-        "packets": packets::recent_decoded(&node).await,
-    })))
+    let timers = timers.iter().map(|(name, left)| Timer { name: timer_name(name), in_ms: left.as_millis() as u64 }).collect();
+    Ok(Json(NodeDetails { name, health, view, timers, queue, packets: packets::recent_decoded(&node).await }))
 }
 
 /// Returns the number of events, history entries and endpoints that the node stores.
-fn store_sizes(full: &Full) -> Value {
-    json!({
-        "events": full.events().store().len(),
-        "history": full.history().log().len(),
-        "state": full.state().map(|state| state.nodes().count()),
-    })
+fn store_sizes(full: &Full) -> BTreeMap<String, Option<usize>> {
+    BTreeMap::from([
+        ("events".into(), Some(full.events().store().len())),
+        ("history".into(), Some(full.history().log().len())),
+        ("state".into(), full.state().map(|state| state.nodes().count())),
+    ])
 }
 
 /// Formats a timer's name as `protocol.timer`.

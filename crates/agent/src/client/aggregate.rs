@@ -2,19 +2,19 @@
 
 use super::{Request, http};
 use crate::cli::{AggregateCommand, FilterOptions, QueryOptions};
-use serde_json::json;
+use bruit_api::aggregate::NewGauge;
 
 pub(super) fn request(command: &AggregateCommand) -> Request {
     let path = |name: &str| format!("/v1/aggregates/{}", http::escape(name));
-    let get = |path| Request { method: "GET", path, body: None };
+    let get = Request::get;
     match command {
         AggregateCommand::Get { name, query_options } => get(path(name) + &query(query_options)),
         AggregateCommand::Watch { name, query_options } => get(path(name) + "/stream" + &query(query_options)),
         AggregateCommand::Ls { filter } => get("/v1/aggregates?".to_owned() + &filter_parameters(filter)),
         AggregateCommand::Set { name, value } => {
-            Request { method: "PUT", path: path(name), body: Some(json!({ "value": value })) }
+            Request::with_body("PUT", path(name), &NewGauge { value: value.as_str().into() })
         }
-        AggregateCommand::Rm { name } => Request { method: "DELETE", path: path(name), body: None },
+        AggregateCommand::Rm { name } => Request::new("DELETE", path(name)),
     }
 }
 

@@ -2,12 +2,15 @@
 
 use super::{Failure, HEALTH_PATH, Request};
 use crate::client::AGENT_STOPPED;
+use bruit_api::problem::{ProblemCode, ProblemDetails};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::{Bytes, Incoming};
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper::{Response, header};
 use hyper_util::rt::TokioIo;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -36,10 +39,46 @@ pub(super) struct Socket {
 pub(super) trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
 
-/// The agent's response.
+/// The agent's response. The body is kept as JSON, so that `-o json` also prints the fields that this version does not know.
 pub(super) struct Reply {
     pub(super) status: u16,
     pub(super) value: Value,
+}
+
+impl Reply {
+    pub(super) fn is_success(&self) -> bool {
+        (200..300).contains(&self.status)
+    }
+
+    /// Returns the details of an error response. They are empty for a success, and for an error that is not the agent's.
+    pub(super) fn problem(&self) -> ProblemDetails {
+        if self.is_success() { ProblemDetails::default() } else { ProblemDetails::deserialize(&self.value).unwrap_or_default() }
+    }
+
+    pub(super) fn has_code(&self, code: &ProblemCode) -> bool {
+        self.problem().code == *code
+    }
+
+    /// Returns the body of a successful response.
+    pub(super) fn into_body(self) -> Result<Value, Failure> {
+        if self.is_success() { Ok(self.value) } else { Err(super::error_response(&self)) }
+    }
+
+    /// Decodes the body of a successful response.
+    pub(super) fn decode<T: DeserializeOwned>(self) -> Result<T, Failure> {
+        decode(&self.into_body()?)
+    }
+}
+
+/// Decodes a response body or a stream event.
+pub(super) fn decode<T: DeserializeOwned>(body: &Value) -> Result<T, Failure> {
+    T::deserialize(body).map_err(|e| {
+        let why = super::print::sanitize(&bruit_http::abridge(&e.to_string()));
+        Failure::new(
+            Failure::FAILED,
+            format!("cannot decode the agent's response: {why}; use the agent's version of this command"),
+        )
+    })
 }
 
 impl Socket {
@@ -64,12 +103,12 @@ impl Socket {
     /// Opens a stream of server-sent events, from now on or after the event with this id.
     pub(super) async fn stream(self, path: &str, after: Option<&str>) -> Result<EventStream, Failure> {
         let endpoint = self.endpoint.clone();
-        let response = self.send(&Request { method: "GET", path: path.into(), body: None }, after).await?;
+        let response = self.send(&Request::get(path), after).await?;
         let status = response.status();
         if !status.is_success() {
             let body = Limited::new(response.into_body(), MAX_EVENT_BYTES).collect().await.map(|body| body.to_bytes());
-            let problem = body.ok().and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or(Value::Null);
-            return Err(super::error_response(status.as_u16(), &problem));
+            let value = body.ok().and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or(Value::Null);
+            return Err(super::error_response(&Reply { status: status.as_u16(), value }));
         }
         Ok(EventStream { endpoint, body: response.into_body(), buffer: Vec::new(), scanned: 0, last_id: None })
     }
@@ -81,7 +120,7 @@ impl Socket {
         // Check liveness first: a stalled agent would otherwise apply the request later, after the command has reported failure.
         with_timeout(LIVENESS_TIMEOUT, &endpoint, "the request was not sent", check_liveness(&mut sender, &host, &endpoint))
             .await?;
-        let body = request.body.as_ref().map(ToString::to_string).unwrap_or_default();
+        let body = request.body.clone().unwrap_or_default();
         let mut builder = hyper::Request::builder();
         if let Some(id) = last_event_id {
             builder = builder.header("last-event-id", id);

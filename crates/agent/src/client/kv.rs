@@ -4,14 +4,14 @@ mod delete;
 mod import;
 mod progress;
 
-use super::http::escape;
+use super::http::{decode, escape};
 use super::{Failure, Reply, Request, error_response, find, follow, print};
 use crate::cli::{AckOptions, KvCommand, Output, WriteOptions};
 use crate::output;
 use bruit::kv::MAX_VALUE;
+use bruit_api::kv::{Batch, Change, Entry, Page};
+use bruit_api::problem::ProblemCode;
 use bruit_daemon::BAD_CONFIG;
-use bruit_daemon::kv::{Change, value_of};
-use bruit_http::NOT_WHOLE;
 use serde_json::{Value, json};
 use std::ffi::OsStr;
 use std::fs::File;
@@ -32,14 +32,14 @@ pub(super) async fn run(command: &KvCommand, agent: Option<&str>, format: Output
     let text = format == Output::Text;
     match command {
         KvCommand::Get { key, trace } => {
-            let entry = call(agent, &get(format!("/v1/kv/{}?trace", escape(key)))).await?;
-            if text { output::checked(print::kv::value(&entry, *trace)) } else { output::json(&entry) }
+            let entry = call(agent, &Request::get(format!("/v1/kv/{}?trace", escape(key)))).await?;
+            if text { output::checked(print::kv::value(&decode(&entry)?, *trace)) } else { output::json(&entry) }
         }
         KvCommand::Put { key, value, ttl, options } => {
             let change = Change::put(key, &value_from(value)?, *ttl);
             let mut done = change_all(agent, vec![change], options).await?;
             done["key"] = key.as_str().into();
-            if text { print::kv::written(&done) } else { output::json(&done) }
+            if text { print::kv::written(&decode(&done)?) } else { output::json(&done) }
         }
         KvCommand::Del { prefix, all, options, .. } if prefix.is_some() || *all => {
             let deleted = delete::run(agent, prefix.as_deref(), &options.ack).await?;
@@ -47,18 +47,19 @@ pub(super) async fn run(command: &KvCommand, agent: Option<&str>, format: Output
         }
         KvCommand::Del { keys, options, .. } => {
             let done = change_all(agent, keys.iter().map(|key| Change::delete(key)).collect(), options).await?;
-            if text { keys.iter().for_each(|key| print::kv::deleted(key, &done)) } else { output::json(&done) }
+            if text { print::kv::deleted(keys, &decode(&done)?) } else { output::json(&done) }
         }
         KvCommand::Ls { prefix } => list(agent, prefix, format).await?,
         KvCommand::Export { prefix } => {
             let mut pages = Pages::new(prefix, None);
             while let Some(page) = pages.next(agent).await? {
-                let is_reserved = |entry: &&Value| entry["key"].as_str().is_some_and(bruit::Full::is_reserved_in_kv);
-                page.iter().filter(|entry| !is_reserved(entry)).for_each(|entry| {
-                    let key = entry["key"].as_str().unwrap_or_default();
-                    let left = entry["left_ms"].as_u64().map(|left| Duration::from_millis(left.max(1)));
-                    output::json(&Change::put(key, &value_of(entry), left));
-                });
+                for entry in &page {
+                    let entry: Entry = decode(entry)?;
+                    if !bruit::Full::is_reserved_in_kv(&entry.key) {
+                        let left = entry.left_ms.map(|left| Duration::from_millis(left.max(1)));
+                        output::json(&Change::put(&entry.key, &entry.bytes(), left));
+                    }
+                }
             }
         }
         KvCommand::Import { file, lease_ttl, ack } => {
@@ -71,27 +72,20 @@ pub(super) async fn run(command: &KvCommand, agent: Option<&str>, format: Output
             let cut = if text { format!("&cut={PREVIEW_BYTES}") } else { String::new() };
             let path = format!("/v1/database/stream?prefix={}{from}{cut}", escape(prefix));
             // Waits for a node that is not synced, as reads do.
-            call(agent, &get(format!("/v1/kv?prefix={}&limit=1&cut=0", escape(prefix)))).await?;
-            return follow(find::agent(agent).await?, &path, format, |change| Some(print::kv::change(change))).await;
+            call(agent, &Request::get(format!("/v1/kv?prefix={}&limit=1&cut=0", escape(prefix)))).await?;
+            return follow(find::agent(agent).await?, &path, format, |change| Ok(Some(print::kv::change(&decode(change)?))))
+                .await;
         }
         KvCommand::Status => {
-            let status = call(agent, &get("/v1/database".into())).await?;
-            if text { print::kv::status(&status) } else { output::json(&status) }
+            let status = call(agent, &Request::get("/v1/database")).await?;
+            if text { print::kv::status(&decode(&status)?) } else { output::json(&status) }
         }
         KvCommand::Merge { .. } => {
-            let merged = call(agent, &post("/v1/database/merge", json!({}))).await?;
-            if text { print::kv::merged(&merged) } else { output::json(&merged) }
+            let merged = call(agent, &Request::new("POST", "/v1/database/merge")).await?;
+            if text { print::kv::merged(&decode(&merged)?) } else { output::json(&merged) }
         }
     }
     Ok(ExitCode::SUCCESS)
-}
-
-fn get(path: String) -> Request {
-    Request { method: "GET", path, body: None }
-}
-
-fn post(path: &str, body: Value) -> Request {
-    Request { method: "POST", path: path.into(), body: Some(body) }
 }
 
 pub(super) fn counted(count: u64, noun: &str) -> String {
@@ -123,15 +117,15 @@ pub(super) async fn write_state(agent: Option<&str>, request: &Request) -> Resul
 }
 
 fn is_temporary(reply: &Reply) -> bool {
-    reply.value["code"] == NOT_WHOLE || reply.status == 429
+    reply.has_code(&ProblemCode::NotWhole) || reply.status == 429
 }
 
 /// Returns the failure for an error response of the key-value store, or `None` for a successful one.
 pub(super) fn failure_of(reply: &Reply) -> Option<Failure> {
-    if (200..300).contains(&reply.status) {
+    if reply.is_success() {
         return None;
     }
-    let failure = error_response(reply.status, &reply.value);
+    let failure = error_response(reply);
     let code = match reply.status {
         _ if is_temporary(reply) => Failure::TIMEOUT,
         413 | 422 | 507 => Failure::CONFLICT,
@@ -142,16 +136,12 @@ pub(super) fn failure_of(reply: &Reply) -> Option<Failure> {
 
 async fn change_all(agent: Option<&str>, mut changes: Vec<Change>, options: &WriteOptions) -> Result<Value, Failure> {
     changes.iter_mut().for_each(|change| change.only_if.clone_from(&options.only_if));
-    write_batch(agent, &changes, &options.ack).await
+    write_batch(agent, changes, &options.ack).await
 }
 
-async fn write_batch(agent: Option<&str>, changes: &[Change], ack: &AckOptions) -> Result<Value, Failure> {
-    let mut body = json!({ "changes": changes });
-    if let Some(nodes) = ack.nodes {
-        body["ack"] = nodes.into();
-        body["wait"] = humantime::format_duration(ack.wait).to_string().into();
-    }
-    call(agent, &post("/v1/kv", body)).await
+async fn write_batch(agent: Option<&str>, changes: Vec<Change>, ack: &AckOptions) -> Result<Value, Failure> {
+    let wait = ack.nodes.map(|_| humantime::format_duration(ack.wait).to_string());
+    call(agent, &Request::with_body("POST", "/v1/kv", &Batch { changes, ack: ack.nodes, wait })).await
 }
 
 /// Returns the value that an argument stands for: standard input for `-`, a file's contents for `@FILE`, or else the argument.
@@ -193,9 +183,9 @@ impl Pages {
 
     async fn next(&mut self, agent: Option<&str>) -> Result<Option<Vec<Value>>, Failure> {
         let after = self.after.as_ref().map_or_else(String::new, |after| format!("&after={}", escape(after)));
-        let mut page = call(agent, &get(self.path.clone() + &after)).await?;
-        self.after = page["next"].as_str().map(str::to_owned);
-        let Value::Array(keys) = page["keys"].take() else { return Ok(None) };
+        let page = call(agent, &Request::get(self.path.clone() + &after)).await?;
+        let Page { keys, next } = decode::<Page<Value>>(&page)?;
+        self.after = next;
         Ok(Some(keys).filter(|keys| !keys.is_empty()))
     }
 }
@@ -207,7 +197,7 @@ async fn list(agent: Option<&str>, prefix: &str, format: Output) -> Result<(), F
     while let Some(page) = pages.next(agent).await? {
         for entry in &page {
             match format {
-                Output::Text => println!("{}", print::kv::line(entry)),
+                Output::Text => println!("{}", print::kv::line(&decode(entry)?)),
                 Output::Jsonl => output::json(entry),
                 Output::Json => print!("{}{entry}", std::mem::replace(&mut separator, ",")),
             }

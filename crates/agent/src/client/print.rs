@@ -7,107 +7,108 @@ mod ring;
 mod state;
 mod why;
 
+use super::Failure;
+use super::http::decode;
 use crate::cli::{Client, EventCommand};
 pub(super) use aggregate::line as aggregate_line;
+use bruit_api::activity::{Activity, ActivityKind as Kind};
+use bruit_api::encryption::Keys;
+use bruit_api::failure_detection::{Pong, Reachability, RoundTrips};
+use bruit_api::health::Health;
+use bruit_api::history::HistoryEntry;
+use bruit_api::membership::{Joined, Member, Peer, Peers};
+use bruit_api::process::{Info, LogFilter, Reloaded};
+use bruit_api::tags::Tags;
 use bruit_daemon::settings::listing;
 use serde_json::Value;
-use state::key;
 pub(super) use state::rebuilt;
+use std::fmt::Display;
 use std::time::{Duration, UNIX_EPOCH};
 
 /// Prints the agent's response to a command.
-pub(super) fn text(command: &Client, value: &Value) {
+pub(super) fn text(command: &Client, body: &Value) -> Result<(), Failure> {
     match command {
-        Client::Members { .. } => members(value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice)),
-        Client::Peers => peers(value),
-        Client::Tags { .. } => tags(value).into_iter().for_each(|tag| println!("{tag}")),
-        Client::Info => info(value),
-        Client::Health => health(value),
-        Client::Join { .. } => println!("joined: {} live members", value["live"]),
+        Client::Members { name: Some(_), .. } => members(&[decode(body)?]),
+        Client::Members { .. } => members(&decode::<Vec<_>>(body)?),
+        Client::Peers => peers(&decode(body)?),
+        Client::Tags { .. } => tags(&decode(body)?).into_iter().for_each(|tag| println!("{tag}")),
+        Client::Info => info(&decode(body)?),
+        Client::Health => health(&decode(body)?),
+        Client::Join { .. } => println!("joined: {} live members", decode::<Joined>(body)?.live),
         Client::Leave { .. } => println!("left"),
         Client::ForceLeave { name, prune, .. } => println!("{name} has left{}", if *prune { " and was pruned" } else { "" }),
         Client::Event { subcommand: None, options } if options.wait.is_none() => {
             println!("sent event {}", options.name.as_deref().unwrap_or_default())
         }
-        Client::Event { subcommand: None, .. } => event::coverage(value),
-        Client::Event { subcommand: Some(EventCommand::Ls { tree: None }), .. } => event::recent(value),
-        Client::Event { subcommand: Some(EventCommand::Ls { tree: Some(_) }), .. } => event::tree(value),
-        Client::Ping { name } => println!("{name} responded in {}", micros(&value["rtt_us"])),
-        Client::Reachability => reachability(value),
-        Client::Reload => reload(value),
-        Client::History => history(value),
-        Client::Keys => keys(value),
-        Client::Config { origin } => print!("{}", listing::to_toml(value, *origin)),
-        Client::Log { .. } => println!("{}", as_text(&value["filter"])),
-        Client::Why { .. } => why::text(value),
-        Client::State(command) => state::text(command, value),
-        Client::Aggregate(command) => aggregate::text(command, value),
-        Client::Ring(command) => ring::text(command, value),
-        Client::Monitor => println!("{}", stream_line(value)),
+        Client::Event { subcommand: None, .. } => event::coverage(&decode(body)?),
+        Client::Event { subcommand: Some(EventCommand::Ls { tree: None }), .. } => event::recent(&decode::<Vec<_>>(body)?),
+        Client::Event { subcommand: Some(EventCommand::Ls { tree: Some(_) }), .. } => event::tree(&decode(body)?),
+        Client::Ping { name } => println!("{name} responded in {}", micros(decode::<Pong>(body)?.rtt_us)),
+        Client::Reachability => reachability(&decode(body)?),
+        Client::Reload => reload(&decode(body)?),
+        Client::History => history(&decode::<Vec<_>>(body)?),
+        Client::Keys => keys(&decode(body)?),
+        Client::Config { origin } => print!("{}", listing::to_toml(body, *origin)),
+        Client::Log { .. } => println!("{}", decode::<LogFilter>(body)?.filter),
+        Client::Why { .. } => why::text(&decode(body)?),
+        Client::State(command) => state::text(command, body)?,
+        Client::Aggregate(command) => aggregate::text(command, body)?,
+        Client::Ring(command) => ring::text(command, body)?,
+        Client::Monitor => println!("{}", stream_line(&decode(body)?)),
     }
+    Ok(())
 }
 
 /// Formats an event of `/v1/stream` as one line.
-pub(super) fn stream_line(event: &Value) -> String {
-    let (kind, name) = (as_text(&event["kind"]), as_text(&event["name"]));
-    let member = || format!("{} {}", as_text(&event["member"]["name"]), as_text(&event["member"]["addresses"][0]));
+pub(super) fn stream_line(event: &Activity) -> String {
+    let (kind, name, why) = (&event.kind, or_empty(&event.name), or_empty(&event.why));
+    let member = event.member.as_ref().map(|member| format!("{} {}", member.name, first(&member.addresses))).unwrap_or_default();
+    let (node, value) = (sanitize(or_empty(&event.node)), sanitize(or_empty(&event.value)));
+    let (key, missed) = (state::key(&event.namespace, or_empty(&event.key)), event.missed.unwrap_or_default());
     match kind {
-        "event" => {
-            let payload = event["payload"].as_str().or_else(|| event["payload_base64"].as_str()).unwrap_or_default();
-            format!("event {name} from {}: {}", as_text(&event["from"]), sanitize(payload))
+        Kind::Event => {
+            let payload = event.payload.as_deref().unwrap_or(or_empty(&event.payload_base64));
+            format!("event {name} from {}: {}", or_empty(&event.from), sanitize(payload))
         }
-        "infection" => format!("infection {} {}", as_text(&event["id"]), as_text(&event["state"])),
-        "state" => match event["namespace"].as_str() {
-            Some(_) => {
-                format!("state {}={} by {}", key(event), sanitize(as_text(&event["value"])), sanitize(as_text(&event["node"])))
-            }
-            None => format!("state {} {}={}", sanitize(as_text(&event["node"])), key(event), sanitize(as_text(&event["value"]))),
-        },
-        "state-removed" if event["namespace"].is_string() => {
-            format!("state {} removed by {}", key(event), sanitize(as_text(&event["node"])))
-        }
-        "state-removed" => format!("state {} {} removed", sanitize(as_text(&event["node"])), key(event)),
-        "suspect" => format!("suspect {} by {}", member(), as_text(&event["by"])),
-        "up" | "refuted" | "dead" | "left" | "changed" => format!("{kind} {}", member()),
-        "missed" => format!("missed: {} events never reached this agent", event["missed"]),
-        "lagged" if event["restarted"] == true => "lagged: the agent was restarted".into(),
-        "lagged" => format!("lagged: {} missed", event["missed"]),
-        "ring-differs" => format!("ring-differs {}: {}", sanitize(name), as_text(&event["why"])),
-        "mismatch" => format!("mismatch: {} {}", as_text(&event["address"]), as_text(&event["why"])),
-        "join-failed" => {
-            let through = [&event["address"], &event["seed"]].map(as_text).join(" ");
-            format!("join-failed: {} {}", through.trim(), as_text(&event["why"]))
-        }
+        Kind::Infection => format!("infection {} {}", or_empty(&event.id), plain(&event.state)),
+        Kind::State if event.namespace.is_some() => format!("state {key}={value} by {node}"),
+        Kind::State => format!("state {node} {key}={value}"),
+        Kind::StateRemoved if event.namespace.is_some() => format!("state {key} removed by {node}"),
+        Kind::StateRemoved => format!("state {node} {key} removed"),
+        Kind::Suspect => format!("suspect {member} by {}", or_empty(&event.by)),
+        Kind::Up | Kind::Refuted | Kind::Dead | Kind::Left | Kind::Changed => format!("{kind} {member}"),
+        Kind::Missed => format!("missed: {missed} events never reached this agent"),
+        Kind::Lagged if event.restarted == Some(true) => "lagged: the agent was restarted".into(),
+        Kind::Lagged => format!("lagged: {missed} missed"),
+        Kind::RingDiffers => format!("ring-differs {}: {why}", sanitize(name)),
+        Kind::Mismatch => format!("mismatch: {} {why}", or_empty(&event.address)),
+        Kind::JoinFailed => format!("join-failed: {} {why}", [&event.address, &event.seed].map(or_empty).join(" ").trim()),
         _ => format!("{kind} {name}").trim_end().into(),
     }
 }
 
-fn members(all: &[Value]) {
+fn members(all: &[Member]) {
     let header = ["NAME", "STATUS", "ADDRESS", "INCARNATION", "SINCE", "TAGS"].map(str::to_owned);
-    let rows = all.iter().map(|m| {
-        let since = Duration::from_secs(m["since_ms"].as_u64().unwrap_or_default() / 1000);
+    let row = |m: &Member| {
         [
-            sanitize(as_text(&m["name"])),
-            as_text(&m["status"]).into(),
-            as_text(&m["addresses"][0]).into(),
-            m["incarnation"].to_string(),
-            humantime::format_duration(since).to_string(),
-            tags(&m["tags"]).join(","),
+            sanitize(&m.name),
+            m.status.to_string(),
+            first(&m.addresses).into(),
+            m.incarnation.to_string(),
+            seconds(m.since_ms),
+            tags(&m.tags).join(","),
         ]
-    });
-    table(header, rows);
+    };
+    table(header, all.iter().map(row));
 }
 
-fn peers(value: &Value) {
-    let rows = |which: &'static str| {
-        let all = value[which].as_array().into_iter().flatten();
-        all.map(move |peer| {
-            [sanitize(as_text(&peer["name"])), as_text(&peer["addresses"][0]).into(), which.trim_end_matches('s').into()]
-        })
-    };
-    table(["NAME", "ADDRESS", "ROLE"].map(str::to_owned), rows("neighbours").chain(rows("reserve")));
-    println!("about {} nodes in the cluster", value["size"]);
-    if let Some(name) = value["full"].as_str() {
+fn peers(peers: &Peers) {
+    let row = |peer: &Peer, role: &str| [sanitize(&peer.name), first(&peer.addresses).into(), role.into()];
+    let neighbours = peers.neighbours.iter().map(|peer| row(peer, "neighbour"));
+    let reserve = peers.reserve.iter().map(|peer| row(peer, "reserve"));
+    table(["NAME", "ADDRESS", "ROLE"].map(str::to_owned), neighbours.chain(reserve));
+    println!("about {} nodes in the cluster", peers.size);
+    if let Some(name) = &peers.full {
         println!("{} uses full membership: to join its cluster, this agent needs `membership = \"both\"`", sanitize(name));
     }
 }
@@ -122,99 +123,111 @@ fn table<const N: usize>(header: [String; N], rows: impl Iterator<Item = [String
     }
 }
 
-fn info(value: &Value) {
-    for key in ["name", "version", "pid", "phase", "bound", "http", "membership", "profile", "label", "encrypt", "data_dir"] {
-        println!("{key:<12} {}", plain(&value[key]));
+fn info(info: &Info) {
+    // Older agents do not report their membership mode.
+    let membership = Some(info.membership.as_str()).filter(|mode| !mode.is_empty());
+    for (name, value) in [
+        ("name", sanitize(&info.name)),
+        ("version", sanitize(&info.version)),
+        ("pid", info.pid.to_string()),
+        ("phase", sanitize(info.phase.as_str())),
+        ("bound", sanitize(&info.bound)),
+        ("http", plain(&info.http)),
+        ("membership", plain(&membership)),
+        ("profile", sanitize(info.profile.as_str())),
+        ("label", sanitize(&info.label)),
+        ("encrypt", sanitize(info.encrypt.as_str())),
+        ("data_dir", plain(&info.data_dir)),
+        ("advertised", info.advertised.join(", ")),
+        ("uptime", seconds(info.uptime_ms)),
+        ("tags", tags(&info.tags).join(",")),
+        ("members", info.members.by_status().map(|(status, n)| format!("{n} {status}")).join(", ")),
+    ] {
+        println!("{name:<12} {value}");
     }
-    let listed = |list: &Value| list.as_array().into_iter().flatten().map(as_text).collect::<Vec<_>>().join(", ");
-    println!("{:<12} {}", "advertised", listed(&value["advertised"]));
-    let uptime = Duration::from_secs(value["uptime_ms"].as_u64().unwrap_or_default() / 1000);
-    println!("{:<12} {}", "uptime", humantime::format_duration(uptime));
-    println!("{:<12} {}", "tags", tags(&value["tags"]).join(","));
-    let counts = value["members"].as_object().into_iter().flatten().map(|(state, n)| format!("{n} {state}"));
-    println!("{:<12} {}", "members", counts.collect::<Vec<_>>().join(", "));
 }
 
-fn health(value: &Value) {
-    println!("{}", if value["ok"] == true { "healthy" } else { "unhealthy" });
-    for (check, passes) in value["checks"].as_object().into_iter().flatten() {
-        println!("{check:<12} {}", if *passes == true { "yes" } else { "NO" });
+fn health(health: &Health) {
+    println!("{}", if health.ok { "healthy" } else { "unhealthy" });
+    for (check, passes) in &health.checks {
+        println!("{check:<12} {}", if *passes { "yes" } else { "NO" });
     }
-    let problems = value["problems"].as_object().into_iter().flatten();
-    let other = problems.filter(|(check, _)| !["space", "stored", "united", "whole"].contains(&check.as_str()));
-    other.for_each(|(_, problem)| println!("{}", sanitize(as_text(problem))));
+    let other = health.problems.iter().filter(|(check, _)| !["space", "stored", "united", "whole"].contains(&check.as_str()));
+    other.for_each(|(_, problem)| println!("{}", sanitize(problem)));
     // Agents of earlier releases have no `problems`, so these two fields are printed instead of their checks' entries.
-    if let Some(why) = value["disk"].as_str() {
+    if let Some(why) = &health.disk {
         println!("the data directory cannot be written: {}", sanitize(why));
     }
-    if let Some(why) = value["database"].as_str() {
+    if let Some(why) = &health.database {
         println!("{}", sanitize(why));
     }
 }
 
-fn history(value: &Value) {
-    for entry in value.as_array().into_iter().flatten() {
-        let at = timestamp(&entry["at_ms"]);
-        println!(
-            "{at}  {:<11}  {}  by {}",
-            as_text(&entry["what"]),
-            sanitize(as_text(&entry["node"])),
-            sanitize(as_text(&entry["by"]))
-        );
+fn history(entries: &[HistoryEntry]) {
+    for HistoryEntry { at_ms, what, node, by, .. } in entries {
+        println!("{}  {what:<11}  {}  by {}", timestamp(*at_ms), sanitize(node), sanitize(by));
     }
 }
 
-fn keys(value: &Value) {
-    println!("encrypt = {}", as_text(&value["encrypt"]));
-    crate::keys::print(value["keys"].as_array().into_iter().flatten().map(as_text));
+fn keys(Keys { encrypt, keys }: &Keys) {
+    println!("encrypt = {encrypt}");
+    crate::keys::print(keys.iter().map(String::as_str));
+}
+
+fn reachability(Reachability { asked, answered, silent, rtt_us }: &Reachability) {
+    println!("{answered} of {asked} members responded");
+    if let RoundTrips { median: Some(median), max: Some(max) } = *rtt_us {
+        println!("round trip: median {}, max {}", micros(median), micros(max));
+    }
+    silent.iter().for_each(|name| println!("no response: {}", sanitize(name)));
+}
+
+fn reload(Reloaded { changed, restart }: &Reloaded) {
+    if changed.is_empty() && restart.is_empty() {
+        println!("no settings changed");
+    }
+    for (label, names) in [("changed", changed), ("needs a restart", restart)].into_iter().filter(|x| !x.1.is_empty()) {
+        println!("{label}: {}", names.join(", "));
+    }
+}
+
+fn tags(Tags(tags): &Tags) -> Vec<String> {
+    tags.iter().map(|(key, value)| sanitize(&format!("{key}={value}"))).collect()
 }
 
 /// Formats Unix milliseconds as an RFC 3339 timestamp, to the second.
-fn timestamp(at_ms: &Value) -> String {
-    let at = UNIX_EPOCH + Duration::from_millis(at_ms.as_u64().unwrap_or_default());
-    humantime::format_rfc3339_seconds(at).to_string()
+fn timestamp(at_ms: u64) -> String {
+    humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_millis(at_ms)).to_string()
 }
 
-fn micros(value: &Value) -> String {
-    humantime::format_duration(Duration::from_micros(value.as_u64().unwrap_or_default())).to_string()
+/// Formats a number of milliseconds as a duration, rounded down to the second.
+fn seconds(ms: u64) -> String {
+    humantime::format_duration(Duration::from_secs(ms / 1000)).to_string()
 }
 
-fn reachability(value: &Value) {
-    println!("{} of {} members responded", value["answered"], value["asked"]);
-    if !value["rtt_us"]["median"].is_null() {
-        println!("round trip: median {}, max {}", micros(&value["rtt_us"]["median"]), micros(&value["rtt_us"]["max"]));
-    }
-    value["silent"].as_array().into_iter().flatten().for_each(|name| println!("no response: {}", sanitize(as_text(name))));
+fn millis(ms: u64) -> String {
+    humantime::format_duration(Duration::from_millis(ms)).to_string()
 }
 
-fn reload(value: &Value) {
-    let names = |list: &Value| list.as_array().into_iter().flatten().map(as_text).collect::<Vec<_>>().join(", ");
-    match (names(&value["changed"]), names(&value["restart"])) {
-        (now, later) if now.is_empty() && later.is_empty() => println!("no settings changed"),
-        (now, later) => {
-            [("changed", now), ("needs a restart", later)]
-                .iter()
-                .filter(|x| !x.1.is_empty())
-                .for_each(|(label, names)| println!("{label}: {names}"));
-        }
-    }
+fn micros(us: u64) -> String {
+    humantime::format_duration(Duration::from_micros(us)).to_string()
 }
 
-fn tags(value: &Value) -> Vec<String> {
-    value.as_object().into_iter().flatten().map(|(k, v)| sanitize(&format!("{k}={}", as_text(v)))).collect()
+/// Formats a value for a table cell, with a dash for `None`.
+fn plain(value: &Option<impl Display>) -> String {
+    value.as_ref().map_or_else(|| "-".into(), |value| sanitize(&value.to_string()))
 }
 
-/// Formats a JSON value for a table cell, with a dash for null.
-fn plain(value: &Value) -> String {
-    match value {
-        Value::String(text) => sanitize(text),
-        Value::Null => "-".into(),
-        other => other.to_string(),
-    }
+fn or_empty(text: &Option<String>) -> &str {
+    text.as_deref().unwrap_or_default()
 }
 
-fn as_text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
+fn first(texts: &[String]) -> &str {
+    texts.first().map_or("", String::as_str)
+}
+
+fn sanitize_all(texts: &[String]) -> Vec<String> {
+    texts.iter().map(|text| sanitize(text)).collect()
 }
 
 /// Escapes control characters, so that text from other nodes cannot inject terminal escape sequences.
@@ -228,16 +241,20 @@ mod tests {
     use super::*;
     use serde_json::json;
 
+    fn line(event: Value) -> String {
+        stream_line(&decode(&event).unwrap())
+    }
+
     #[test]
     fn stream_events_are_formatted_as_single_lines() {
         let event = json!({ "kind": "event", "name": "deploy", "from": "a", "payload": "v2\n\u{1b}[2J" });
-        assert_eq!(stream_line(&event), "event deploy from a: v2\\n\\u{1b}[2J");
+        assert_eq!(line(event), "event deploy from a: v2\\n\\u{1b}[2J");
         let up = json!({ "kind": "up", "member": { "name": "b", "addresses": ["127.0.0.1:1"] } });
-        assert_eq!(stream_line(&up), "up b 127.0.0.1:1");
-        assert_eq!(stream_line(&json!({ "kind": "isolated" })), "isolated");
+        assert_eq!(line(up), "up b 127.0.0.1:1");
+        assert_eq!(line(json!({ "kind": "isolated" })), "isolated");
         let own = json!({ "kind": "state", "node": "b", "key": "load", "value": "1" });
-        assert_eq!(stream_line(&own), "state b load=1");
+        assert_eq!(line(own), "state b load=1");
         let shared = json!({ "kind": "state", "node": "b", "namespace": "bucket", "key": "n_val", "value": "3" });
-        assert_eq!(stream_line(&shared), "state bucket/n_val=3 by b");
+        assert_eq!(line(shared), "state bucket/n_val=3 by b");
     }
 }

@@ -1,10 +1,11 @@
 //! `bruit state reset`: starts the reset of a namespace and polls until it completes.
 
 use super::http::{Socket, escape};
-use super::{Failure, Reply, Request, error_response, find, print};
+use super::{Failure, Request, find, print};
 use crate::cli::Output;
 use crate::output;
-use serde_json::{Value, json};
+use bruit_api::state::{Namespace, Reset};
+use serde::Serialize;
 use std::io::Write;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -15,23 +16,33 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The command gives up after this long without progress, which is 300 unanswered requests.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// The result of a reset.
+#[derive(Serialize)]
+pub(super) struct Rebuilt<'a> {
+    pub(super) namespace: &'a str,
+    pub(super) writers: usize,
+    pub(super) keys_before: usize,
+    pub(super) keys: usize,
+    pub(super) took_ms: u64,
+}
+
 pub(super) fn path(namespace: &str) -> String {
     format!("/v1/state/namespaces/{}", escape(namespace))
 }
 
 pub(super) async fn run(socket: Socket, agent: Option<&str>, namespace: &str, format: Output) -> Result<ExitCode, Failure> {
-    let body = Some(json!({ "from_peers": true }));
-    let initial = call(socket, &Request { method: "POST", path: path(namespace), body }).await?;
-    let writers = initial["left"].as_u64().unwrap_or_default();
+    let initial: Namespace =
+        socket.request(&Request::with_body("POST", path(namespace), &Reset { from_peers: true })).await?.decode()?;
+    let writers = initial.left;
     let (start, mut last) = (Instant::now(), (writers, Instant::now()));
-    let poll = Request { method: "GET", path: path(namespace), body: None };
+    let poll = Request::get(path(namespace));
     let now = loop {
-        let now = match call(find::agent(agent).await?, &poll).await {
+        let now = match find::agent(agent).await?.request(&poll).await?.decode() {
             // No key was restored, so the namespace no longer exists.
-            Err(failure) if failure.code == Failure::NOT_FOUND => json!({ "keys": 0, "left": 0 }),
+            Err(failure) if failure.code == Failure::NOT_FOUND => Namespace::default(),
             now => now?,
         };
-        let left = now["left"].as_u64().unwrap_or_default();
+        let left = now.left;
         progress(writers, left);
         if left == 0 {
             break now;
@@ -45,13 +56,8 @@ pub(super) async fn run(socket: Socket, agent: Option<&str>, namespace: &str, fo
         }
         sleep(POLL_INTERVAL).await;
     };
-    let done = json!({
-        "namespace": namespace,
-        "writers": writers,
-        "keys_before": initial["keys"],
-        "keys": now["keys"],
-        "took_ms": start.elapsed().as_millis() as u64,
-    });
+    let done =
+        Rebuilt { namespace, writers, keys_before: initial.keys, keys: now.keys, took_ms: start.elapsed().as_millis() as u64 };
     match format {
         Output::Text => print::rebuilt(&done),
         Output::Json | Output::Jsonl => output::json(&done),
@@ -59,13 +65,8 @@ pub(super) async fn run(socket: Socket, agent: Option<&str>, namespace: &str, fo
     Ok(ExitCode::SUCCESS)
 }
 
-async fn call(socket: Socket, request: &Request) -> Result<Value, Failure> {
-    let Reply { status, value } = socket.request(request).await?;
-    if (200..300).contains(&status) { Ok(value) } else { Err(error_response(status, &value)) }
-}
-
 /// Updates the progress line, if standard error is a terminal.
-fn progress(writers: u64, left: u64) {
+fn progress(writers: usize, left: usize) {
     let mut out = std::io::stderr();
     if output::is_interactive(&out) {
         let end = if left == 0 { "\n" } else { "" };

@@ -1,18 +1,8 @@
 //! Network partitions between the demo's nodes.
 
 use bruit::Partition;
-use serde::Deserialize;
+pub(super) use bruit_api::demo::Direction;
 use std::net::SocketAddr;
-
-/// The direction in which traffic is blocked, as seen from the partitioned nodes.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub(super) enum Direction {
-    #[default]
-    Both,
-    In,
-    Out,
-}
 
 /// The active partitions, each a set of nodes. A link is blocked if a partition contains exactly one of its ends.
 #[derive(Debug, Default)]

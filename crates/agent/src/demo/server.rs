@@ -1,16 +1,16 @@
 //! The demo's web server: the observer's page, plus routes that inject faults.
 
 use super::command::{Command, CommandRequest};
-use super::faults::Direction;
 use anyhow::{Context, Result};
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::{get, post};
+use bruit_api::demo::{Done, Loss, NodeRequest, Partition, SceneResult};
+use bruit_api::membership::Left;
 use bruit_http::{Body, JsonResult, Problem, Query, Routes, Server, body_json, router};
 use bruit_observer::Observer;
 use serde::Deserialize;
-use serde_json::json;
 use std::net::SocketAddr;
 use tokio::sync::{mpsc, oneshot};
 
@@ -45,23 +45,17 @@ fn routes() -> Routes<AppState> {
 }
 
 /// Submits a command to the cluster and waits for its result.
-async fn submit(state: &AppState, command: Command) -> JsonResult {
+async fn submit(state: &AppState, command: Command) -> JsonResult<Done> {
     let stopped = || Problem::new(StatusCode::SERVICE_UNAVAILABLE, "stopped", "the demo has stopped");
     let (reply, result) = oneshot::channel();
     state.commands.send((command, reply)).await.map_err(|_| stopped())?;
     match result.await.map_err(|_| stopped())? {
-        Ok(()) => Ok(Json(json!({ "done": true }))),
+        Ok(()) => Ok(Json(Done { done: true })),
         Err(why) => Err(Problem::new(StatusCode::CONFLICT, "not-running", format!("{why:#}"))),
     }
 }
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct NodeRequest {
-    node: String,
-}
-
-async fn node_command(State(state): State<AppState>, body: Body, make_command: fn(String) -> Command) -> JsonResult {
+async fn node_command(State(state): State<AppState>, body: Body, make_command: fn(String) -> Command) -> JsonResult<Done> {
     let NodeRequest { node } = body_json(&body)?;
     submit(&state, make_command(node)).await
 }
@@ -71,40 +65,26 @@ struct At {
     at: String,
 }
 
-async fn leave(State(state): State<AppState>, Query(At { at }): Query<At>) -> JsonResult {
-    submit(&state, Command::Leave(at)).await.map(|_| Json(json!({ "left": true })))
+async fn leave(State(state): State<AppState>, Query(At { at }): Query<At>) -> JsonResult<Left> {
+    submit(&state, Command::Leave(at)).await.map(|_| Json(Left { left: true }))
 }
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Island {
-    nodes: Vec<String>,
-    #[serde(default)]
-    way: Direction,
-}
-
-async fn cut(State(state): State<AppState>, body: Body) -> JsonResult {
-    let Island { nodes, way } = body_json(&body)?;
+async fn cut(State(state): State<AppState>, body: Body) -> JsonResult<Done> {
+    let Partition { nodes, way } = body_json(&body)?;
     submit(&state, Command::Cut(nodes, way)).await
 }
 
-async fn heal(State(state): State<AppState>) -> JsonResult {
+async fn heal(State(state): State<AppState>) -> JsonResult<Done> {
     submit(&state, Command::Heal).await
 }
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Loss {
-    percent: u32,
-}
-
-async fn loss(State(state): State<AppState>, body: Body) -> JsonResult {
+async fn loss(State(state): State<AppState>, body: Body) -> JsonResult<Done> {
     let Loss { percent } = body_json(&body)?;
     submit(&state, Command::Loss(percent)).await
 }
 
 /// Returns the results of the scenes played so far, in order.
-async fn scenes(State(state): State<AppState>) -> JsonResult {
+async fn scenes(State(state): State<AppState>) -> JsonResult<Vec<SceneResult>> {
     Ok(Json(state.observer.scenes()))
 }
 
@@ -120,7 +100,7 @@ mod tests {
 
     #[test]
     fn openapi_document_matches_the_routes() {
-        let document: serde_json::Value = serde_json::from_str(bruit_daemon::OPENAPI).expect("JSON");
+        let document: serde_json::Value = serde_json::from_str(bruit_api::OPENAPI).expect("JSON");
         let mut described = BTreeSet::new();
         for (path, methods) in document["paths"].as_object().expect("paths") {
             let named = methods.as_object().expect("methods").keys().filter(|key| *key != "parameters");

@@ -4,9 +4,8 @@ use super::cluster::Cluster;
 use super::status_counts::StatusCounts;
 use anyhow::Result;
 use bruit::{Event, PeerId, Status};
+use bruit_api::demo::SceneResult;
 use bruit_observer::View;
-use serde::Serialize;
-use std::fmt;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
@@ -17,24 +16,6 @@ pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const OVERTIME: Duration = Duration::from_secs(60);
 /// One protocol period. A probe that started before a fault ended has failed within this time.
 const QUIET_PERIOD: Duration = Duration::from_secs(1);
-
-/// The result of a scene.
-#[derive(Clone, Debug, Serialize)]
-pub(super) struct SceneResult {
-    pub(super) step: &'static str,
-    pub(super) claim: &'static str,
-    pub(super) seen: String,
-    /// The time limit, in milliseconds.
-    pub(super) bound: u64,
-    /// Whether the scene reached its goal, even if late.
-    pub(super) done: bool,
-    /// Whether the scene reached its goal within the time limit.
-    pub(super) ok: bool,
-    /// The duration, in milliseconds.
-    pub(super) ms: u64,
-    /// The bytes that all nodes sent during the scene.
-    pub(super) bytes: u64,
-}
 
 /// Whether a scene reached its goal, and a description of what it observed.
 pub(super) struct Outcome {
@@ -92,8 +73,8 @@ impl Stage {
         let took = if self.took.is_zero() { self.start.elapsed() } else { self.took };
         let (step, claim) = (self.now.borrow().step, self.now.borrow().claim);
         SceneResult {
-            step,
-            claim,
+            step: step.into(),
+            claim: claim.into(),
             seen: outcome.seen,
             bound: self.bound.as_millis() as u64,
             done: outcome.done,
@@ -230,12 +211,10 @@ pub(super) fn verdict(ok: bool, done: bool) -> &'static str {
     }
 }
 
-impl fmt::Display for SceneResult {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let SceneResult { step, seen, bound, done, ok, ms, bytes, .. } = self;
-        let verdict = verdict(*ok, *done);
-        write!(f, "{step:<8} {verdict:<4} {ms:>6} of {bound:>6} ms {bytes:>9} B  {seen}")
-    }
+/// Formats the result of a scene as one line.
+pub(super) fn result_line(SceneResult { step, seen, bound, done, ok, ms, bytes, .. }: &SceneResult) -> String {
+    let verdict = verdict(*ok, *done);
+    format!("{step:<8} {verdict:<4} {ms:>6} of {bound:>6} ms {bytes:>9} B  {seen}")
 }
 
 /// The future that plays a scene.

@@ -5,6 +5,7 @@ use super::faults::Direction;
 use super::stage::CurrentScene;
 use super::status_counts::StatusCounts;
 use anyhow::Result;
+use bruit_api::demo::SceneResult;
 use bruit_observer::{Observer, RunState, Watched};
 use ratatui::crossterm::event::{self, Event as Input, KeyCode, KeyEventKind, KeyModifiers};
 use ratatui::layout::{Constraint, Layout, Rect};
@@ -161,11 +162,9 @@ impl Table {
             self.log_line(format!("{}{more}: {seen}", names[..names.len().min(MAX_LISTED_NODES)].join(", ")));
         }
         let scenes = self.observer.scenes();
-        let scenes = scenes.as_array().map(Vec::as_slice).unwrap_or_default();
-        for scene in scenes.iter().skip(self.logged_scenes) {
-            let verdict = super::stage::verdict(scene["ok"] == true, scene["done"] == true);
-            let (step, seen) = (scene["step"].as_str().unwrap_or_default(), scene["seen"].as_str().unwrap_or_default());
-            self.log_line(format!("{step} {verdict}, {} of {} ms: {seen}", scene["ms"], scene["bound"]));
+        for SceneResult { step, seen, ok, done, ms, bound, .. } in scenes.iter().skip(self.logged_scenes) {
+            let verdict = super::stage::verdict(*ok, *done);
+            self.log_line(format!("{step} {verdict}, {ms} of {bound} ms: {seen}"));
         }
         self.logged_scenes = scenes.len();
         let failed: Vec<String> =

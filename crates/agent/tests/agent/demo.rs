@@ -6,7 +6,7 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::process::{Child, ChildStdout, Command, Stdio};
 
-const DOCUMENT: &str = bruit_daemon::OPENAPI;
+const DOCUMENT: &str = bruit_api::OPENAPI;
 
 /// A running demo with a few nodes and no scripted scenes.
 struct Demo {

@@ -3,11 +3,11 @@
 //! The page, the probes and `/metrics` are exempt. Browsers, orchestrators and scrapers add parameters of their own there, and a
 //! refused liveness probe would restart a healthy agent.
 
-use super::OPENAPI;
 use axum::Router;
 use axum::extract::{MatchedPath, Query, Request};
 use axum::middleware::{Next, from_fn};
 use axum::response::Response;
+use bruit_api::OPENAPI;
 use bruit_http::{Problem, abridge};
 use serde_json::Value;
 use std::collections::BTreeMap;

@@ -3,12 +3,13 @@
 use super::schema::{FIELDS, to_fields as schema_fields};
 use super::{Faults, Loaded, Origin, SETTINGS, Setting, Shape};
 use bruit::Schema;
+use bruit_api::problem::SettingError;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 
 /// Converts errors to JSON, each with its location.
-pub fn faults(faults: &Faults) -> Value {
-    faults.iter().map(|f| json!({ "detail": f.message, "at": f.at.to_string(), "help": f.help })).collect()
+pub fn faults(faults: &Faults) -> Vec<SettingError> {
+    faults.iter().map(|f| SettingError { detail: f.message.clone(), at: f.at.to_string(), help: f.help.clone() }).collect()
 }
 
 /// Converts all settings to JSON. With `origin`, each one becomes an object with its value and its origin.

@@ -3,15 +3,16 @@
 use super::tap::{Tap, poll_tap};
 use super::{MAX_RATE, MAX_TOTAL_RATE, QUERY_TIMEOUT};
 use crate::routes::state::last_exchange;
-use crate::{Observer, Watched, lock, merge, standing_queries, unix_ms};
+use crate::{Observer, Watched, activity, lock, standing_queries};
 use bruit::capture::notes;
 use bruit::proto::Protocol;
 use bruit::{Direction, Full, Tapped, Traffic};
+use bruit_api::activity::{Activity, ActivityKind, Size};
+use bruit_api::state::Exchange;
 use futures_util::future::join_all;
-use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
 /// The polling interval. At the maximum rate a node samples five packets per interval, and it buffers twenty.
@@ -31,7 +32,7 @@ pub(super) struct Sampler {
     counts: (u64, u64),
     ticks: u32,
     /// The last exchange published for each node.
-    exchanges: BTreeMap<String, Value>,
+    exchanges: BTreeMap<String, Exchange>,
 }
 
 impl Sampler {
@@ -63,8 +64,8 @@ impl Sampler {
                 self.publish_exchange(&nodes).await;
             }
             if base_rate > 0 && self.ticks.is_multiple_of(TICKS_PER_HALF_SECOND) {
-                let at_ms = unix_ms(SystemTime::now());
-                self.broadcast("kept", json!({ "at_ms": at_ms, "kept": standing_queries::snapshot(&nodes).await }));
+                let kept = Some(standing_queries::snapshot(&nodes).await);
+                self.broadcast(Activity { kept, ..activity::now(ActivityKind::Averages) });
             }
             self.ticks += 1;
             self.taps.retain(|name, _| nodes.iter().any(|watched| watched.name == *name && watched.node.is_some()));
@@ -120,9 +121,15 @@ impl Sampler {
         }
         let (from, to) = if packet.direction == Direction::Out { (name, peer) } else { (peer, name) };
         let (messages, _) = notes::<<Full as Protocol>::Message>(&packet.body, &|_| String::new());
-        let kinds: Vec<&str> = messages.iter().map(|note| note.kind).collect();
-        let data = json!({ "at": name, "at_ms": at_ms, "from": from, "to": to, "bytes": packet.bytes, "messages": kinds });
-        self.broadcast("packet", data);
+        self.broadcast(Activity {
+            at: Some(name.into()),
+            at_ms: Some(at_ms.into()),
+            from: Some(from.into()),
+            to: Some(to.into()),
+            bytes: Some(Size::Total(packet.bytes as u64)),
+            messages: Some(messages.iter().map(|note| note.kind.into()).collect()),
+            ..Activity::new(ActivityKind::Packet)
+        });
     }
 
     fn publish_traffic(&mut self, nodes: &[Watched]) {
@@ -139,9 +146,13 @@ impl Sampler {
         self.last_traffic = now;
         let (sampled, skipped) = std::mem::take(&mut self.counts);
         if !first {
-            let at_ms = unix_ms(SystemTime::now());
-            let counts = json!({ "at_ms": at_ms, "packets": packets, "bytes": bytes, "sampled": sampled, "passed": skipped });
-            self.broadcast("traffic", counts);
+            self.broadcast(Activity {
+                packets: Some(packets),
+                bytes: Some(Size::Total(bytes)),
+                sampled: Some(sampled),
+                passed: Some(skipped),
+                ..activity::now(ActivityKind::Traffic)
+            });
         }
     }
 
@@ -150,17 +161,24 @@ impl Sampler {
         let available: Vec<&Watched> = nodes.iter().filter(|watched| watched.queryable().is_some()).collect();
         let Some(watched) = available.get((self.ticks / TICKS_PER_SECOND) as usize % available.len().max(1)) else { return };
         let Some(node) = watched.queryable() else { return };
-        let Ok(Ok(mut trace)) = timeout(QUERY_TIMEOUT, last_exchange(node)).await else { return };
+        let Ok(Ok(trace)) = timeout(QUERY_TIMEOUT, last_exchange(node)).await else { return };
         if self.exchanges.insert(watched.name.clone(), trace.clone()) != Some(trace.clone()) {
-            merge(&mut trace, json!({ "at": watched.name, "at_ms": unix_ms(SystemTime::now()) }));
-            self.broadcast("exchange", trace);
+            self.broadcast(Activity {
+                at: Some(watched.name.clone()),
+                with: Some(trace.with),
+                syn: Some(trace.syn),
+                ack: Some(trace.ack),
+                ack2: Some(trace.ack2),
+                bytes: Some(Size::Exchange(trace.bytes)),
+                ..activity::now(ActivityKind::Exchange)
+            });
         }
     }
 
-    fn broadcast(&self, kind: &'static str, mut data: Value) {
-        merge(&mut data, json!({ "kind": kind }));
+    fn broadcast(&self, sample: Activity) {
+        let data = activity::to_json(&sample);
         // Sending fails only if there are no subscribers, in which case the task stops publishing on its next tick.
-        let _ = self.observer.packets.sender.send(Arc::new((kind, data.to_string())));
+        let _ = self.observer.packets.sender.send(Arc::new((sample.kind, data)));
     }
 }
 

@@ -4,7 +4,7 @@ use crate::unix_ms;
 use bruit::capture::notes;
 use bruit::proto::Protocol;
 use bruit::{Direction, Full, Node, PeerId, Tapped};
-use serde_json::{Value, json};
+use bruit_api::observer::{Packet, PacketDirection};
 use std::collections::BTreeMap;
 use std::time::SystemTime;
 
@@ -57,22 +57,22 @@ async fn names(node: &Node, peers: Vec<PeerId>) -> Option<BTreeMap<PeerId, Strin
     node.handle().inspect(move |full| peers.into_iter().filter_map(|id| name(full, id)).collect()).await.ok()
 }
 
-/// Returns the node's most recent sampled packets as JSON, with their messages decoded.
-pub(crate) async fn recent_decoded(node: &Node) -> Vec<Value> {
+/// Returns the node's most recent sampled packets, with their messages decoded.
+pub(crate) async fn recent_decoded(node: &Node) -> Vec<Packet> {
     let Some((packets, _)) = packets(node, 0).await else { return Vec::new() };
     let all = node.members().await.unwrap_or_default();
     let names: BTreeMap<PeerId, &str> = all.iter().map(|m| (m.id(), m.record.name())).collect();
     let name = |id: PeerId| names.get(&id).map_or_else(|| format!("{id:?}"), |name| (*name).to_owned());
     let describe = |(packet, peer, at_ms): &(Tapped, String, u64)| {
         let (messages, _) = notes::<<Full as Protocol>::Message>(&packet.body, &name);
-        json!({
-            "at_ms": at_ms,
-            "dir": if packet.direction == Direction::In { "in" } else { "out" },
-            "peer": peer,
-            "bytes": packet.bytes,
-            "sealed": packet.sealed,
-            "messages": messages.into_iter().map(|note| note.text).collect::<Vec<_>>(),
-        })
+        Packet {
+            at_ms: *at_ms,
+            dir: if packet.direction == Direction::In { PacketDirection::In } else { PacketDirection::Out },
+            peer: peer.clone(),
+            bytes: packet.bytes,
+            sealed: packet.sealed,
+            messages: messages.into_iter().map(|note| note.text).collect(),
+        }
     };
     packets.iter().map(describe).collect()
 }

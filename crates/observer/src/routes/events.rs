@@ -2,40 +2,22 @@
 
 use crate::at::At;
 use axum::Json;
-use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
 use bruit::{Coverage, DeliveryReport, Filter};
+use bruit_api::bytes;
+use bruit_api::events::{NewEvent, SentEvent};
 use bruit_http::{Body, JsonResult, Problem, body_json};
-use serde::Deserialize;
-use serde_json::json;
 use std::time::Duration;
 
 /// The default and maximum time to wait for acknowledgements. The response must start before the server's request timeout.
 const DEFAULT_WAIT_MS: u64 = 10_000;
 const MAX_WAIT_MS: u64 = 55_000;
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct NewEvent {
-    name: String,
-    payload: Option<String>,
-    payload_base64: Option<String>,
-    /// Tag filters of the form `key=glob`. An empty list addresses all members.
-    #[serde(default)]
-    to: Vec<String>,
-    /// A glob that member names must match.
-    node: Option<String>,
-    /// The number of acknowledgements to wait for: `all`, a count or a percentage.
-    wait: Option<String>,
-    timeout_ms: Option<u64>,
-}
-
-pub(crate) async fn broadcast(At(node): At, body: Body) -> JsonResult {
+pub(crate) async fn broadcast(At(node): At, body: Body) -> JsonResult<SentEvent> {
     let request: NewEvent = body_json(&body)?;
     let payload = match (request.payload, request.payload_base64) {
         (Some(_), Some(_)) => return Err(Problem::bad_request("`payload` and `payload_base64` are mutually exclusive")),
         (text, None) => text.unwrap_or_default().into_bytes(),
-        (None, Some(text)) => BASE64_STANDARD.decode(text).map_err(|e| Problem::bad_request(format!("payload_base64: {e}")))?,
+        (None, Some(text)) => bytes::from_base64(&text).map_err(|e| Problem::bad_request(format!("payload_base64: {e}")))?,
     };
     let mut group = Filter::parse(request.to.iter().map(String::as_str)).map_err(|e| Problem::bad_request(e.to_string()))?;
     if let Some(glob) = &request.node {
@@ -46,7 +28,7 @@ pub(crate) async fn broadcast(At(node): At, body: Body) -> JsonResult {
             return Err(Problem::bad_request("`timeout_ms` requires `wait`"));
         }
         let id = node.event_to(group, &request.name, payload).await?;
-        return Ok(Json(json!({ "name": request.name, "id": id.to_string() })));
+        return Ok(Json(SentEvent { name: request.name, id: id.to_string(), ..SentEvent::default() }));
     };
     let share: Coverage = share.parse().map_err(|e| Problem::bad_request(format!("wait: {e}")))?;
     let timeout = request.timeout_ms.unwrap_or(DEFAULT_WAIT_MS);
@@ -55,13 +37,13 @@ pub(crate) async fn broadcast(At(node): At, body: Body) -> JsonResult {
     }
     let waited = node.event_wait(group, &request.name, payload, share, Duration::from_millis(timeout)).await?;
     let DeliveryReport { id, addressed, covered, missing, took, met } = waited;
-    Ok(Json(json!({
-        "name": request.name,
-        "id": id.to_string(),
-        "addressed": addressed,
-        "covered": covered,
-        "missing": missing.map(|names| names.iter().map(ToString::to_string).collect::<Vec<_>>()),
-        "took_ms": took.as_millis() as u64,
-        "met": met,
-    })))
+    Ok(Json(SentEvent {
+        name: request.name,
+        id: id.to_string(),
+        addressed: Some(addressed),
+        covered: Some(covered),
+        missing: Some(missing.map(|names| names.iter().map(ToString::to_string).collect())),
+        took_ms: Some(took.as_millis() as u64),
+        met: Some(met),
+    }))
 }

@@ -5,22 +5,15 @@ use crate::zone;
 use axum::Json;
 use bruit::ring::{Move, RingMember, SLOTS};
 use bruit::{PeerId, Stopped};
+use bruit_api::ring::{self as api, Difference, Plan, PlanQuery, Ring, RingQuery};
 use bruit_http::{JsonResult, Problem, Query};
-use serde::Deserialize;
-use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 /// The maximum number of owners per slot in a plan.
 const MAX_OWNERS: usize = 16;
 
-#[derive(Deserialize)]
-pub(crate) struct Compare {
-    #[serde(default)]
-    compare: bool,
-}
-
 /// Lists the ring members. With `?compare=true`, also queries each member for its ring version.
-pub(crate) async fn all(At(node): At, Query(Compare { compare }): Query<Compare>) -> JsonResult {
+pub(crate) async fn all(At(node): At, Query(RingQuery { compare }): Query<RingQuery>) -> JsonResult<Ring> {
     let reports = if compare { node.ring().versions().await? } else { BTreeMap::new() };
     let snapshot = node.ring().snapshot()?;
     let owned = snapshot.ring().map(|ring| ring.slot_counts()).unwrap_or_default();
@@ -30,31 +23,24 @@ pub(crate) async fn all(At(node): At, Query(Compare { compare }): Query<Compare>
         let own = (ring_member.record.name() == node.name()).then(|| snapshot.version());
         let differs = report.and_then(|report| report.differs);
         let differs =
-            differs.map(|(why, since)| json!({ "why": why.to_string(), "since_ms": node.now().since(since).as_millis() as u64 }));
-        json!({
-            "name": ring_member.record.name(),
-            "standing": ring_member.standing.name(),
-            "held": ring_member.held,
-            "zone": zone(&ring_member.record),
-            "slots": owned.get(&ring_member.record.id()).map_or(0, |share| share.0),
-            "version": own.or(report.map(|report| report.version.hash)).and_then(hex),
-            "differs": differs,
-        })
+            differs.map(|(why, since)| Difference { why: why.to_string(), since_ms: node.now().since(since).as_millis() as u64 });
+        api::RingMember {
+            name: ring_member.record.name().into(),
+            standing: ring_member.standing.name().into(),
+            held: ring_member.held,
+            zone: zone(&ring_member.record),
+            slots: owned.get(&ring_member.record.id()).map_or(0, |share| share.0),
+            version: own.or(report.map(|report| report.version.hash)).and_then(hex),
+            differs,
+        }
     };
-    let mut members: Vec<Value> = snapshot.members().iter().map(member).collect();
-    members.sort_by(|a, b| a["name"].as_str().cmp(&b["name"].as_str()));
-    Ok(Json(json!({ "slots": SLOTS, "version": hex(snapshot.version()), "members": members })))
-}
-
-#[derive(Deserialize)]
-pub(crate) struct Plan {
-    n: Option<usize>,
-    #[serde(default)]
-    list: bool,
+    let mut members: Vec<_> = snapshot.members().iter().map(member).collect();
+    members.sort_by(|a, b| a.name.cmp(&b.name));
+    Ok(Json(Ring { slots: SLOTS, version: hex(snapshot.version()), members }))
 }
 
 /// Returns the planned slot moves, and those of the last ring change.
-pub(crate) async fn plan(At(node): At, Query(Plan { n, list }): Query<Plan>) -> JsonResult {
+pub(crate) async fn plan(At(node): At, Query(PlanQuery { n, list }): Query<PlanQuery>) -> JsonResult<Plan> {
     let owners = n.unwrap_or(1);
     if !(1..=MAX_OWNERS).contains(&owners) {
         return Err(Problem::bad_request(format!("`n`, the number of owners per slot, must be between 1 and {MAX_OWNERS}")));
@@ -65,24 +51,20 @@ pub(crate) async fn plan(At(node): At, Query(Plan { n, list }): Query<Plan>) -> 
         let records =
             members.iter().map(|member| &member.record).chain(snapshot.members().iter().map(|ring_member| &ring_member.record));
         let names = records.map(|record| (record.id(), record.name())).collect();
-        json!({ "moves": grouped(snapshot.moves(owners), &names, list), "moved": grouped(snapshot.moved(owners), &names, list) })
+        Plan { moves: grouped(snapshot.moves(owners), &names, list), moved: grouped(snapshot.moved(owners), &names, list) }
     });
     Ok(Json(plan.await.map_err(|_| Stopped)?))
 }
 
 /// Groups moves by source and destination. With `list`, each group includes its slot numbers.
-fn grouped(moves: Vec<Move>, names: &BTreeMap<PeerId, &str>, list: bool) -> Vec<Value> {
+fn grouped(moves: Vec<Move>, names: &BTreeMap<PeerId, &str>, list: bool) -> Vec<api::Move> {
     let name = |id: PeerId| names.get(&id).map_or_else(|| format!("{id:?}"), |name| (*name).into());
     let mut groups: BTreeMap<_, Vec<u16>> = BTreeMap::new();
     for Move { slot, from, to } in moves {
         groups.entry((from.map(name), name(to))).or_default().push(slot);
     }
-    let rows = groups.into_iter().map(|((from, to), slots)| {
-        let mut row = json!({ "from": from, "to": to, "slots": slots.len() });
-        if list {
-            row["list"] = slots.into();
-        }
-        row
-    });
-    rows.collect()
+    groups
+        .into_iter()
+        .map(|((from, to), slots)| api::Move { from, to, slots: slots.len(), list: list.then_some(slots) })
+        .collect()
 }

@@ -4,53 +4,44 @@ use crate::Names;
 use crate::at::At;
 use axum::Json;
 use axum::http::StatusCode;
-use bruit::{CallError, Exchange, Key, Node, NotRemoved, Value as StateValue};
+use bruit::{CallError, Key, Node, NotRemoved, Value};
+use bruit_api::state::{Exchange, NewValue, Removed, StateValue};
 use bruit_http::{Body, JsonResult, Path, Problem, body_json};
-use serde::Deserialize;
-use serde_json::{Value, json};
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct NewValue {
-    value: String,
-}
-
-pub(crate) async fn set(At(node): At, Path(key): Path<String>, body: Body) -> JsonResult {
+pub(crate) async fn set(At(node): At, Path(key): Path<String>, body: Body) -> JsonResult<StateValue> {
     let NewValue { value } = body_json(&body)?;
     let version = node.state().set(&key, &value).await?;
-    Ok(Json(crate::state_value(node.name(), &Key::own(&key), &StateValue { value: value.into(), version, stamp: None })))
+    Ok(Json(crate::state_value(node.name(), &Key::own(&key), &Value { value: value.into(), version, stamp: None })))
 }
 
-pub(crate) async fn set_in(At(node): At, Path((namespace, key)): Path<(String, String)>, body: Body) -> JsonResult {
+pub(crate) async fn set_in(At(node): At, Path((namespace, key)): Path<(String, String)>, body: Body) -> JsonResult<StateValue> {
     let NewValue { value } = body_json(&body)?;
     let version = node.state().set_in(&namespace, &key, &value).await?;
-    let value = StateValue { value: value.into(), version, stamp: None };
+    let value = Value { value: value.into(), version, stamp: None };
     Ok(Json(crate::state_value(node.name(), &Key::shared(&namespace, &key), &value)))
 }
 
-pub(crate) async fn remove(At(node): At, Path(key): Path<String>) -> JsonResult {
+pub(crate) async fn remove(At(node): At, Path(key): Path<String>) -> JsonResult<Removed> {
     node.state().remove(&key).await?;
-    Ok(Json(removal_json(node.name(), &Key::own(&key))))
+    Ok(Json(removed(node.name(), &Key::own(&key))))
 }
 
 /// Removes a shared key. Without the key-value store, this retracts only the local node's write. A later write by another node
 /// remains in effect and is included in the response.
-pub(crate) async fn remove_in(At(node): At, Path((namespace, key)): Path<(String, String)>) -> JsonResult {
+pub(crate) async fn remove_in(At(node): At, Path((namespace, key)): Path<(String, String)>) -> JsonResult<Removed> {
     let key = Key::shared(&namespace, &key);
     if let Err(error) = node.state().remove_in(&namespace, &key.name).await {
         return Err(removal_problem(&node, error).await);
     }
-    let mut removal = removal_json(node.name(), &key);
+    let mut removal = removed(node.name(), &key);
     if let Some(current) = node.state().get_in(&namespace, &key.name).await? {
-        removal["holds"] = crate::state_value(&Names::of(&node).await?.name(current.writer), &key, &current.value);
+        removal.holds = Some(crate::state_value(&Names::of(&node).await?.name(current.writer), &key, &current.value));
     }
     Ok(Json(removal))
 }
 
-fn removal_json(node: &str, key: &Key) -> Value {
-    let mut removal = crate::key(key);
-    crate::merge(&mut removal, json!({ "node": node }));
-    removal
+fn removed(node: &str, key: &Key) -> Removed {
+    Removed { node: node.into(), namespace: crate::convert::namespace(key), key: key.name.to_string(), holds: None }
 }
 
 /// Converts a failed removal to a problem that names the key's other writer and the remedy.
@@ -78,20 +69,16 @@ async fn removal_problem(node: &Node, error: CallError) -> Problem {
 }
 
 /// Returns the last exchange that the node initiated, in `node:generation:version` notation.
-pub(crate) async fn trace(At(node): At) -> JsonResult {
+pub(crate) async fn trace(At(node): At) -> JsonResult<Exchange> {
     last_exchange(&node).await.map(Json)
 }
 
-/// Returns the last exchange that `node` initiated, as JSON.
-pub(crate) async fn last_exchange(node: &Node) -> Result<Value, Problem> {
+/// Returns the last exchange that `node` initiated.
+pub(crate) async fn last_exchange(node: &Node) -> Result<Exchange, Problem> {
     let detail = "this node has not initiated an exchange yet: its state has always matched its peers'";
     let none = || Problem::new(StatusCode::NOT_FOUND, "no-exchange", detail);
     let exchange = node.state().trace().await?.ok_or_else(none)?;
-    Ok(exchange_json(&exchange, &Names::of(node).await?))
-}
-
-/// Converts an exchange to JSON: its three messages and their sizes in bytes.
-fn exchange_json(exchange: &Exchange, names: &Names) -> Value {
+    let names = Names::of(node).await?;
     let [syn, ack, ack2] = exchange.items(&|id| names.name(id));
-    json!({ "with": names.name(exchange.with), "syn": syn, "ack": ack, "ack2": ack2, "bytes": exchange.sizes() })
+    Ok(Exchange { with: names.name(exchange.with), syn, ack, ack2, bytes: exchange.sizes() })
 }

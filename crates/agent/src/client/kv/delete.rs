@@ -6,6 +6,7 @@ use crate::cli::AckOptions;
 use crate::client::http::escape;
 use crate::client::{Failure, Request};
 use bruit::kv::MAX_CHANGES;
+use bruit_api::kv::Deleted;
 
 /// Deletes the keys under `prefix`, or with `None` every key. Returns their number.
 pub(super) async fn run(agent: Option<&str>, prefix: Option<&str>, ack: &AckOptions) -> Result<u64, Failure> {
@@ -15,17 +16,19 @@ pub(super) async fn run(agent: Option<&str>, prefix: Option<&str>, ack: &AckOpti
     let progress = Progress::new("keys deleted", None);
     let (mut deleted, mut after) = (0, String::new());
     let failure = loop {
-        let request = Request { method: "DELETE", path: format!("/v1/kv?{keys}&limit={MAX_CHANGES}{ack}{after}"), body: None };
+        let request = Request::new("DELETE", format!("/v1/kv?{keys}&limit={MAX_CHANGES}{ack}{after}"));
         let reply = match exchange(agent, &request).await {
             Ok(reply) => reply,
             Err(failure) => break failure,
         };
-        deleted += reply.value["deleted"].as_u64().unwrap_or_default();
-        progress.set(deleted);
         if let Some(failure) = failure_of(&reply) {
+            deleted += reply.problem().deleted.unwrap_or_default() as u64;
             break failure;
         }
-        match reply.value["next"].as_str() {
+        let batch: Deleted = reply.decode()?;
+        deleted += batch.deleted as u64;
+        progress.set(deleted);
+        match &batch.next {
             Some(next) => after = format!("&after={}", escape(next)),
             None => return Ok(deleted),
         }

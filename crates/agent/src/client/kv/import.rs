@@ -10,8 +10,8 @@ use super::{unreadable, write_batch};
 use crate::cli::AckOptions;
 use crate::client::Failure;
 use bruit::kv::{MAX_CHANGES, MAX_WRITE};
+use bruit_api::kv::Change;
 use bruit_daemon::BAD_CONFIG;
-use bruit_daemon::kv::Change;
 use formats::Converter;
 use scanner::{Position, Scanner};
 use std::collections::BTreeSet;
@@ -121,7 +121,7 @@ impl Import<'_> {
         let (mut start, mut size) = (0, batch.changes.len());
         while start < batch.changes.len() {
             let part = &batch.changes[start..batch.changes.len().min(start + size)];
-            let failure = match write_batch(self.agent, part, self.ack).await {
+            let failure = match write_batch(self.agent, part.to_vec(), self.ack).await {
                 Ok(_) => {
                     start += part.len();
                     self.written += part.len() as u64;

@@ -1,7 +1,8 @@
 //! Text output of `bruit agg`.
 
-use super::{as_text, sanitize, table};
+use super::{Failure, decode, sanitize, sanitize_all, table};
 use crate::cli::AggregateCommand;
+use bruit_api::aggregate::{AggregateValue, Coverage, Gauge, Gauges, NodeValue, Summary};
 use serde_json::Value;
 
 /// The significant digits shown for exact values: gauges, sums and extremes.
@@ -10,80 +11,88 @@ const AVERAGE_DIGITS: i32 = 6;
 /// Percentiles are estimates with an error of up to 1 %.
 const PERCENTILE_DIGITS: i32 = 3;
 
-pub(super) fn text(command: &AggregateCommand, value: &Value) {
+pub(super) fn text(command: &AggregateCommand, body: &Value) -> Result<(), Failure> {
     match command {
-        AggregateCommand::Get { .. } | AggregateCommand::Ls { .. } if value["of"] == 0 => println!("no member matches"),
-        AggregateCommand::Get { query_options, .. } if query_options.figure.is_some() => println!("{}", line(value)),
-        AggregateCommand::Get { .. } => {
-            let [first, rest @ ..] = figures(value).map(|(name, number, holder)| [name.to_owned(), number, holder]);
+        AggregateCommand::Get { .. } | AggregateCommand::Ls { .. } if decode::<Coverage>(body)?.of == 0 => {
+            println!("no member matches")
+        }
+        AggregateCommand::Get { query_options, .. } if query_options.figure.is_none() => {
+            let summary: Summary = decode(body)?;
+            let [first, rest @ ..] = figures(&summary).map(|(name, number, holder)| [name.to_owned(), number, holder]);
             table(first, rest.into_iter());
-            println!("{}", coverage(value));
+            println!("{}", coverage(&summary.coverage));
         }
-        AggregateCommand::Watch { .. } => println!("{}", line(value)),
+        AggregateCommand::Get { .. } | AggregateCommand::Watch { .. } => println!("{}", line(&decode(body)?)),
         AggregateCommand::Set { .. } => {
-            println!("{}={}", sanitize(as_text(&value["name"])), number(&value["value"], EXACT_DIGITS))
+            let Gauge { name, value, .. } = decode(body)?;
+            println!("{}={}", sanitize(&name), number(value, EXACT_DIGITS));
         }
-        AggregateCommand::Rm { .. } => println!("removed {}", sanitize(as_text(&value["name"]))),
+        AggregateCommand::Rm { .. } => println!("removed {}", sanitize(&decode::<Gauge>(body)?.name)),
         AggregateCommand::Ls { .. } => {
-            let rows = value["numbers"].as_array().into_iter().flatten();
-            table(
-                ["NAME", "NODES"].map(str::to_owned),
-                rows.map(|one| [sanitize(as_text(&one["name"])), one["nodes"].to_string()]),
-            );
-            println!("{}", coverage(value));
+            let gauges: Gauges = decode(body)?;
+            let rows = gauges.numbers.iter().map(|gauge| [sanitize(&gauge.name), gauge.nodes.to_string()]);
+            table(["NAME", "NODES"].map(str::to_owned), rows);
+            println!("{}", coverage(&gauges.coverage));
         }
     }
+    Ok(())
 }
 
 /// Returns the name and value of each statistic, and for the extremes the node that holds them.
-fn figures(value: &Value) -> [(&'static str, String, String); 5] {
-    let holder = |one: &Value| sanitize(as_text(&one["node"]));
+fn figures(summary: &Summary) -> [(&'static str, String, String); 5] {
+    let extreme = |name, sample: Option<&NodeValue>| {
+        (
+            name,
+            number(sample.map(|sample| sample.value), EXACT_DIGITS),
+            sample.map(|sample| sanitize(&sample.node)).unwrap_or_default(),
+        )
+    };
     [
-        ("average", number(&value["average"], AVERAGE_DIGITS), String::new()),
-        ("sum", number(&value["sum"], EXACT_DIGITS), String::new()),
-        ("count", value["count"].to_string(), String::new()),
-        ("min", number(&value["min"]["value"], EXACT_DIGITS), holder(&value["min"])),
-        ("max", number(&value["max"]["value"], EXACT_DIGITS), holder(&value["max"])),
+        ("average", number(summary.average, AVERAGE_DIGITS), String::new()),
+        ("sum", number(Some(summary.sum), EXACT_DIGITS), String::new()),
+        ("count", summary.count.to_string(), String::new()),
+        extreme("min", summary.min.as_ref()),
+        extreme("max", summary.max.as_ref()),
     ]
 }
 
 /// Formats the requested statistic, or all of them, and the coverage as one line.
-pub(in crate::client) fn line(value: &Value) -> String {
-    let joined = |parts: &mut dyn Iterator<Item = String>| parts.collect::<Vec<_>>().join("  ");
-    let result = match (as_text(&value["fn"]), &value["value"]) {
-        ("", _) => joined(&mut figures(value).into_iter().map(|x| format!("{} {} {}", x.0, x.1, x.2).trim_end().to_owned())),
-        (_, Value::Array(top)) if top.is_empty() => "-".into(),
-        (_, Value::Array(top)) => joined(
-            &mut top.iter().map(|one| format!("{} {}", number(&one["value"], EXACT_DIGITS), sanitize(as_text(&one["node"])))),
-        ),
-        (figure, found) => {
-            let digits = match figure {
-                "avg" => AVERAGE_DIGITS,
-                _ if figure.starts_with('p') => PERCENTILE_DIGITS,
-                _ => EXACT_DIGITS,
-            };
-            number(found, digits)
-        }
+pub(in crate::client) fn line(summary: &Summary) -> String {
+    let digits = match summary.function.as_deref() {
+        Some("avg") => AVERAGE_DIGITS,
+        Some(function) if function.starts_with('p') => PERCENTILE_DIGITS,
+        _ => EXACT_DIGITS,
     };
-    format!("{result}  ({})", coverage(value))
+    let result = match &summary.value {
+        _ if summary.function.is_none() => {
+            figures(summary).map(|x| format!("{} {} {}", x.0, x.1, x.2).trim_end().to_owned()).join("  ")
+        }
+        Some(AggregateValue::Top(top)) if !top.is_empty() => {
+            let sample = |sample: &NodeValue| format!("{} {}", number(Some(sample.value), digits), sanitize(&sample.node));
+            top.iter().map(sample).collect::<Vec<_>>().join("  ")
+        }
+        Some(AggregateValue::Count(count)) => count.to_string(),
+        Some(AggregateValue::Number(value)) => number(*value, digits),
+        Some(AggregateValue::Top(_)) | None => "-".into(),
+    };
+    format!("{result}  ({})", coverage(&summary.coverage))
 }
 
 /// Formats how many of the queried members responded, and which did not.
-fn coverage(value: &Value) -> String {
-    let mut missing: Vec<String> =
-        value["missing"].as_array().into_iter().flatten().map(|name| sanitize(as_text(name))).collect();
-    match value["unnamed"].as_u64() {
-        None | Some(0) => {}
-        Some(more) if missing.is_empty() => missing.push(more.to_string()),
-        Some(more) => missing.push(format!("{more} more")),
+fn coverage(Coverage { answered, of, missing, unnamed }: &Coverage) -> String {
+    let mut missing = sanitize_all(missing);
+    match unnamed {
+        0 => {}
+        more if missing.is_empty() => missing.push(more.to_string()),
+        more => missing.push(format!("{more} more")),
     }
     let missing = if missing.is_empty() { String::new() } else { format!("; missing: {}", missing.join(", ")) };
-    format!("{} of {} responded{missing}", value["answered"], value["of"])
+    format!("{answered} of {of} responded{missing}")
 }
 
-/// Formats a number with `digits` significant digits, but never rounds its integer part. Returns a dash for null.
-fn number(value: &Value, digits: i32) -> String {
-    let Some(value) = value.as_f64() else { return "-".into() };
+/// Formats a number with `digits` significant digits, but never rounds its integer part. Returns a dash for `None`.
+fn number(value: Option<f64>, digits: i32) -> String {
+    let Some(value) = value else { return "-".into() };
     let size = value.abs();
     if value == 0.0 {
         return "0".into();
@@ -115,9 +124,9 @@ mod tests {
             (1e300, EXACT_DIGITS, "1e300"),
             (-2.5e-7, EXACT_DIGITS, "-2.5e-7"),
         ] {
-            assert_eq!(number(&json!(value), digits), expected);
+            assert_eq!(number(Some(value), digits), expected);
         }
-        assert_eq!(number(&Value::Null, EXACT_DIGITS), "-");
+        assert_eq!(number(None, EXACT_DIGITS), "-");
     }
 
     #[test]
@@ -125,8 +134,8 @@ mod tests {
         let coverage = json!({ "answered": 2, "of": 5, "missing": ["c\u{1b}"], "unnamed": 2 });
         let with = |more: Value| {
             let mut all = coverage.clone();
-            bruit_observer::merge(&mut all, more);
-            line(&all)
+            all.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+            line(&decode(&all).unwrap())
         };
         assert_eq!(with(json!({ "fn": "avg", "value": 1.5 })), "1.5  (2 of 5 responded; missing: c\\u{1b}, 2 more)");
         let top = json!([{ "value": 3.0, "node": "b" }, { "value": 2.0, "node": "a" }]);

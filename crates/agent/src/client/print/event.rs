@@ -1,22 +1,21 @@
 //! Text output of `bruit event`: delivery coverage, recent events and dissemination trees.
 
-use super::{as_text, plain, sanitize, table};
-use serde_json::Value;
+use super::{plain, sanitize, sanitize_all, seconds, table};
+use bruit_api::events::{Branch, InfectionState, RecentEvent, SentEvent, Tree};
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 /// The maximum number of missing members that are listed by name. The rest are counted.
 const MAX_MISSING: usize = 20;
 
-pub(super) fn coverage(value: &Value) {
-    println!("{}", coverage_line(value));
+pub(super) fn coverage(event: &SentEvent) {
+    println!("{}", coverage_line(event));
 }
 
-fn coverage_line(value: &Value) -> String {
-    let (covered, addressed) = (&value["covered"], &value["addressed"]);
-    let seconds = value["took_ms"].as_u64().unwrap_or_default() as f64 / 1_000.0;
+fn coverage_line(event: &SentEvent) -> String {
+    let (covered, addressed) = (event.covered.unwrap_or_default(), event.addressed.unwrap_or_default());
+    let seconds = event.took_ms.unwrap_or_default() as f64 / 1_000.0;
     let line = format!("{covered}/{addressed} in {seconds:.1} s");
-    let missing: Vec<String> = value["missing"].as_array().into_iter().flatten().map(|name| sanitize(as_text(name))).collect();
+    let missing = event.missing.iter().flatten().flat_map(|names| sanitize_all(names)).collect::<Vec<_>>();
     match missing.len().saturating_sub(MAX_MISSING) {
         _ if missing.is_empty() => line,
         0 => format!("{line}; missing: {}", missing.join(", ")),
@@ -24,62 +23,49 @@ fn coverage_line(value: &Value) -> String {
     }
 }
 
-pub(super) fn recent(value: &Value) {
+pub(super) fn recent(events: &[RecentEvent]) {
     let header = ["ID", "NAME", "FROM", "AGE", "STATE", "HOP", "VIA"].map(str::to_owned);
-    let row = |event: &Value| {
-        let state = match as_text(&event["state"]) {
-            "susceptible" => "S".into(),
-            "infective" => event["sends_left"].as_u64().map_or_else(|| "I".into(), |left| format!("I ({left} left)")),
+    let row = |event: &RecentEvent| {
+        let state = match event.state {
+            InfectionState::Susceptible => "S".into(),
+            InfectionState::Infective => event.sends_left.flatten().map_or_else(|| "I".into(), |left| format!("I ({left} left)")),
             _ => "R".into(),
         };
-        let age = event["age_ms"].as_u64().map(Duration::from_millis);
-        let age =
-            age.map_or_else(|| "-".into(), |age| humantime::format_duration(Duration::from_secs(age.as_secs())).to_string());
-        [
-            plain(&event["id"]),
-            plain(&event["name"]),
-            plain(&event["from"]),
-            age,
-            state,
-            plain(&event["hop"]),
-            plain(&event["via"]),
-        ]
+        let (age, via) = (plain(&event.age_ms.map(seconds)), plain(&event.via.clone().flatten()));
+        [plain(&event.id), plain(&event.name), plain(&event.from), age, state, plain(&event.hop), via]
     };
-    table(header, value.as_array().into_iter().flatten().map(row));
+    table(header, events.iter().map(row));
 }
 
-pub(super) fn tree(value: &Value) {
-    lines(value).iter().for_each(|line| println!("{line}"));
+pub(super) fn tree(tree: &Tree) {
+    lines(tree).iter().for_each(|line| println!("{line}"));
 }
 
 /// Nodes, grouped by the name of the node from which they received the event.
-type Children<'a> = BTreeMap<&'a str, Vec<&'a Value>>;
+type Children<'a> = BTreeMap<&'a str, Vec<&'a Branch>>;
 
 /// Draws the tree with one node per line, below the node that sent it the event. Times are relative to the origin.
-fn lines(value: &Value) -> Vec<String> {
-    let nodes: Vec<&Value> = value["nodes"].as_array().into_iter().flatten().collect();
+fn lines(Tree { id, name, nodes, lacking, silent }: &Tree) -> Vec<String> {
     // Ages are sent in whole milliseconds, so a child's time can be earlier than the origin's.
-    let times = |predicate: fn(&&&Value) -> bool| nodes.iter().filter(predicate).filter_map(|node| node["at_ms"].as_u64()).min();
-    let first = times(|node| node["via"].is_null()).or_else(|| times(|_| true)).unwrap_or_default();
+    let origin = nodes.iter().filter(|node| node.via.is_none()).map(|node| node.at_ms).min();
+    let first = origin.or_else(|| nodes.iter().map(|node| node.at_ms).min()).unwrap_or_default();
     let mut children = Children::new();
-    for node in nodes.iter().filter(|node| node["via"].is_string()) {
-        children.entry(as_text(&node["via"])).or_default().push(node);
+    for (via, node) in nodes.iter().filter_map(|node| Some((node.via.as_deref()?, node))) {
+        children.entry(via).or_default().push(node);
     }
-    let mut out = vec![format!("{} {}", plain(&value["name"]), plain(&value["id"]))];
-    let known = |name: &str| nodes.iter().any(|node| as_text(&node["node"]) == name);
+    let mut out = vec![format!("{} {}", plain(name), sanitize(id))];
+    let has_parent = |child: &Branch| nodes.iter().any(|node| Some(&node.node) == child.via.as_ref());
     // The roots are the origin and any node whose parent did not respond.
-    let roots = nodes.iter().filter(|node| !known(as_text(&node["via"])));
-    for root in roots {
-        let via = root["via"].as_str().map(|via| format!("  (via {}, which is not listed)", sanitize(via))).unwrap_or_default();
+    for root in nodes.iter().filter(|node| !has_parent(node)) {
+        let via = root.via.as_ref().map(|via| format!("  (via {}, which is not listed)", sanitize(via))).unwrap_or_default();
         out.push(format!("{}{via}", label(root, first)));
-        draw_subtree(as_text(&root["node"]), "", first, &mut children, &mut out);
+        draw_subtree(&root.node, "", first, &mut children, &mut out);
     }
     // The remaining nodes form cycles, which correct nodes cannot report.
-    let cycle: Vec<&Value> =
-        std::mem::take(&mut children).into_values().flatten().filter(|n| known(as_text(&n["via"]))).collect();
-    out.extend(cycle.iter().map(|node| format!("{}  (via {}, in a cycle)", label(node, first), plain(&node["via"]))));
-    for (heading, list) in [("not received", &value["lacking"]), ("no response", &value["silent"])] {
-        out.extend(list.as_array().into_iter().flatten().map(|name| format!("{heading}: {}", sanitize(as_text(name)))));
+    let cycle = children.into_values().flatten().filter(|node| has_parent(node));
+    out.extend(cycle.map(|node| format!("{}  (via {}, in a cycle)", label(node, first), plain(&node.via))));
+    for (heading, names) in [("not received", lacking), ("no response", silent)] {
+        out.extend(names.iter().map(|name| format!("{heading}: {}", sanitize(name))));
     }
     out
 }
@@ -92,14 +78,13 @@ fn draw_subtree(parent: &str, indent: &str, first: u64, children: &mut Children<
         let (branch, deeper) = if i + 1 == list.len() { ("└─ ", "   ") } else { ("├─ ", "│  ") };
         out.push(format!("{indent}{branch}{}", label(node, first)));
         if indent.chars().count() < 3 * 255 {
-            draw_subtree(as_text(&node["node"]), &format!("{indent}{deeper}"), first, children, out);
+            draw_subtree(&node.node, &format!("{indent}{deeper}"), first, children, out);
         }
     }
 }
 
-fn label(node: &Value, first: u64) -> String {
-    let after = node["at_ms"].as_u64().unwrap_or_default().saturating_sub(first);
-    format!("{} +{after} ms", sanitize(as_text(&node["node"])))
+fn label(node: &Branch, first: u64) -> String {
+    format!("{} +{} ms", sanitize(&node.node), node.at_ms.saturating_sub(first))
 }
 
 #[cfg(test)]
@@ -132,12 +117,15 @@ mod tests {
             "not received: f",
             "no response: gone",
         ];
-        assert_eq!(lines(&value), expected);
+        assert_eq!(lines(&serde_json::from_value(value).unwrap()), expected);
     }
 
     #[test]
     fn missing_members_are_listed() {
-        let of = |missing: &[&str]| json!({ "addressed": 31, "covered": 31 - missing.len(), "took_ms": 180, "missing": missing });
+        let of = |missing: &[&str]| {
+            let event = json!({ "addressed": 31, "covered": 31 - missing.len(), "took_ms": 180, "missing": missing });
+            serde_json::from_value(event).unwrap()
+        };
         assert_eq!(coverage_line(&of(&[])), "31/31 in 0.2 s");
         assert_eq!(coverage_line(&of(&["a", "b"])), "29/31 in 0.2 s; missing: a, b");
         assert!(coverage_line(&of(&["n"; 25])).ends_with("n and 5 more"));

@@ -1,18 +1,16 @@
 //! Text output of `bruit kv`.
 
-use super::{as_text, sanitize, timestamp};
-use bruit_daemon::kv::value_of;
+use super::{millis, or_empty, sanitize, sanitize_all, seconds, timestamp};
+use bruit_api::kv::{Entry, Merged, ReplicaStatus, WatchEvent, WatchKind, Written};
 use indicatif::BinaryBytes;
-use serde_json::Value;
 use std::io::{self, IsTerminal, Write};
-use std::time::Duration;
 
 /// The maximum number of characters of a value in one-line output.
 const PREVIEW_CHARS: usize = 80;
 
 /// Prints a value unchanged, since a program may read it. On a terminal, escapes control characters and omits binary values.
-pub(in crate::client) fn value(entry: &Value, trace: bool) -> io::Result<()> {
-    let value = value_of(entry);
+pub(in crate::client) fn value(entry: &Entry, trace: bool) -> io::Result<()> {
+    let value = entry.bytes();
     let mut out = io::stdout().lock();
     let is_terminal = out.is_terminal();
     match std::str::from_utf8(&value) {
@@ -28,11 +26,11 @@ pub(in crate::client) fn value(entry: &Value, trace: bool) -> io::Result<()> {
         writeln!(out)?;
     }
     if trace {
-        writeln!(out, "written    {} by {}", timestamp(&entry["at_ms"]), sanitize(as_text(&entry["by"])))?;
-        writeln!(out, "version    {}", as_text(&entry["version"]))?;
-        writeln!(out, "source     {}", entry["via"].as_str().map_or_else(|| "this node, or its disk".into(), sanitize))?;
-        if let Some(left) = entry["left_ms"].as_u64() {
-            writeln!(out, "expires in {}", humantime::format_duration(Duration::from_millis(left)))?;
+        writeln!(out, "written    {} by {}", timestamp(entry.at_ms), sanitize(&entry.by))?;
+        writeln!(out, "version    {}", entry.version)?;
+        writeln!(out, "source     {}", entry.via.as_deref().map_or_else(|| "this node, or its disk".into(), sanitize))?;
+        if let Some(left) = entry.left_ms {
+            writeln!(out, "expires in {}", millis(left))?;
         }
     }
     out.flush()
@@ -43,24 +41,27 @@ fn binary(size: usize) -> String {
 }
 
 /// Formats a key and its value as one line.
-pub(in crate::client) fn line(entry: &Value) -> String {
-    let size = entry["size"].as_u64().unwrap_or_default() as usize;
-    let value = entry["value"].as_str().map_or_else(
+pub(in crate::client) fn line(entry: &Entry) -> String {
+    preview(&entry.key, entry.value.as_deref(), entry.size)
+}
+
+/// Formats a key and the start of its value, which is `None` if it is binary.
+fn preview(key: &str, text: Option<&str>, size: usize) -> String {
+    let value = text.map_or_else(
         || binary(size),
         |text| {
             let preview: String = text.chars().take(PREVIEW_CHARS).collect();
             if preview.len() < size { format!("{}... ({size} bytes)", sanitize(&preview)) } else { sanitize(&preview) }
         },
     );
-    format!("{}  {value}", sanitize(as_text(&entry["key"])))
+    format!("{}  {value}", sanitize(key))
 }
 
 /// Describes where a write is stored.
-fn storage_summary(reply: &Value) -> String {
-    let count = |name: &str| reply[name].as_u64().unwrap_or_default();
+fn storage_summary(reply: &Written) -> String {
     let disks = |n| format!("on {n} disk{}", if n == 1 { "" } else { "s" });
     let memories = |n| format!("in the memory of {n} node{}", if n == 1 { "" } else { "s" });
-    match (count("disks"), count("memories")) {
+    match (reply.disks, reply.memories) {
         (1, 0) => "on this node's disk".into(),
         (0, 1) => "in this node's memory".into(),
         (n, 0) => disks(n),
@@ -69,80 +70,75 @@ fn storage_summary(reply: &Value) -> String {
     }
 }
 
-pub(in crate::client) fn written(reply: &Value) {
-    println!(
-        "wrote {} at version {}, stored {}",
-        sanitize(as_text(&reply["key"])),
-        as_text(&reply["version"]),
-        storage_summary(reply)
-    );
+pub(in crate::client) fn written(reply: &Written) {
+    println!("wrote {} at version {}, stored {}", sanitize(or_empty(&reply.key)), reply.version, storage_summary(reply));
 }
 
-pub(in crate::client) fn deleted(key: &str, reply: &Value) {
-    println!("deleted {}, tombstone stored {}", sanitize(key), storage_summary(reply));
+pub(in crate::client) fn deleted(keys: &[String], reply: &Written) {
+    keys.iter().for_each(|key| println!("deleted {}, tombstone stored {}", sanitize(key), storage_summary(reply)));
 }
 
-pub(in crate::client) fn merged(reply: &Value) {
-    match reply["with"].as_array() {
-        Some(with) if with.is_empty() => println!("this agent's copy is accepted as complete"),
-        _ => println!("merged with the database of {}", names(&reply["with"])),
+pub(in crate::client) fn merged(Merged { with }: &Merged) {
+    if with.is_empty() {
+        println!("this agent's copy is accepted as complete");
+    } else {
+        println!("merged with the database of {}", names(with));
     }
 }
 
 /// Formats a watch event as one line.
-pub(in crate::client) fn change(change: &Value) -> String {
-    match as_text(&change["kind"]) {
-        "put" => format!("put {}", line(change)),
-        "gone" => format!("gone {}", sanitize(as_text(&change["key"]))),
-        "gap" => "gap: earlier changes are no longer available; a snapshot of all keys follows".into(),
-        "caught" => "caught up: the snapshot is complete, and live changes follow".into(),
-        kind => sanitize(kind),
+pub(in crate::client) fn change(event: &WatchEvent) -> String {
+    let key = or_empty(&event.key);
+    match &event.kind {
+        WatchKind::Put => format!("put {}", preview(key, event.value.as_deref(), event.size.unwrap_or_default())),
+        WatchKind::Gone => format!("gone {}", sanitize(key)),
+        WatchKind::Gap => "gap: earlier changes are no longer available; a snapshot of all keys follows".into(),
+        WatchKind::CaughtUp => "caught up: the snapshot is complete, and live changes follow".into(),
+        WatchKind::Other(kind) => sanitize(kind),
     }
 }
 
-pub(in crate::client) fn status(status: &Value) {
-    let bytes = |name: &str| BinaryBytes(status[name].as_u64().unwrap_or_default());
+pub(in crate::client) fn status(status: &ReplicaStatus) {
     // Older agents report only the stage.
-    println!("{:<12} {}", "state", status["state"].as_str().unwrap_or_else(|| as_text(&status["stage"])));
-    if let Some(reason) = status["reason"].as_str() {
+    let has_state = !status.state.as_str().is_empty();
+    println!("{:<12} {}", "state", if has_state { status.state.as_str() } else { status.stage.as_str() });
+    if let Some(reason) = status.reason.as_deref() {
         println!("{:<12} {}", "reason", sanitize(reason.split_once(": ").map_or(reason, |(_, reason)| reason)));
     }
-    if let Some(lag) = status["lag"].as_u64() {
-        let ago = |ms: u64| format!("{} ago", humantime::format_duration(Duration::from_secs(ms / 1000)));
-        println!("{:<12} {}", "last sync", status["last_comparison_ms"].as_u64().map_or_else(|| "never".into(), ago));
-        println!("{:<12} {lag}", "lag");
+    if has_state {
+        println!("{:<12} {}", "last sync", status.last_comparison_ms.map_or_else(|| "never".into(), |ms| seconds(ms) + " ago"));
+        println!("{:<12} {}", "lag", status.lag);
     }
-    println!("{:<12} {}", "keys", status["keys"]);
-    println!("{:<12} {}", "tombstones", status["deleted"]);
-    println!("{:<12} {} of {}", "size", bytes("bytes"), bytes("max"));
-    let failing = if status["failing"] == true { "; disk writes are failing" } else { "" };
-    println!("{:<12} {}{failing}", "unsaved", status["unsaved"]);
-    println!("{:<12} {}", "replicas", names(&status["members"]));
-    if status["apart"].as_array().is_some_and(|all| !all.is_empty()) {
-        println!(
-            "{:<12} {}: their database was created independently; see `bruit kv merge`",
-            "conflicting",
-            names(&status["apart"])
-        );
+    println!("{:<12} {}", "keys", status.keys);
+    println!("{:<12} {}", "tombstones", status.deleted);
+    println!("{:<12} {} of {}", "size", BinaryBytes(status.bytes), BinaryBytes(status.max));
+    let failing = if status.failing { "; disk writes are failing" } else { "" };
+    println!("{:<12} {}{failing}", "unsaved", status.unsaved);
+    println!("{:<12} {}", "replicas", names(&status.members));
+    if !status.apart.is_empty() {
+        let remedy = "their database was created independently; see `bruit kv merge`";
+        println!("{:<12} {}: {remedy}", "conflicting", names(&status.apart));
     }
 }
 
-fn names(list: &Value) -> String {
-    let names: Vec<String> = list.as_array().into_iter().flatten().map(|name| sanitize(as_text(name))).collect();
-    if names.is_empty() { "-".into() } else { names.join(", ") }
+fn names(names: &[String]) -> String {
+    if names.is_empty() { "-".into() } else { sanitize_all(names).join(", ") }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
 
     #[test]
     fn entries_are_escaped_and_truncated_to_one_line() {
-        let entry = |value: &str| json!({ "key": "a\u{1b}", "value": value, "size": value.len() });
+        let entry =
+            |value: &str| Entry { key: "a\u{1b}".into(), value: Some(value.into()), size: value.len(), ..Entry::default() };
         assert_eq!(line(&entry("1\n2")), "a\\u{1b}  1\\n2");
         assert_eq!(line(&entry(&"é".repeat(100))), format!("a\\u{{1b}}  {}... (200 bytes)", "é".repeat(80)));
-        assert_eq!(line(&json!({ "key": "b", "value_base64": "/w==", "size": 900 })), "b  (binary, 900 bytes)");
+        assert_eq!(
+            line(&Entry { key: "b".into(), value_base64: Some("/w==".into()), size: 900, ..Entry::default() }),
+            "b  (binary, 900 bytes)"
+        );
     }
 
     #[test]
@@ -154,7 +150,7 @@ mod tests {
             (0, 3, "in the memory of 3 nodes"),
             (1, 1, "on 1 disk and in the memory of 1 node"),
         ] {
-            assert_eq!(storage_summary(&json!({ "disks": disks, "memories": memories })), expected);
+            assert_eq!(storage_summary(&Written { disks, memories, ..Written::default() }), expected);
         }
     }
 }

@@ -1,90 +1,82 @@
 //! Text output of `bruit state`.
 
-use super::{as_text, plain, sanitize, table, timestamp};
+use super::{Failure, decode, millis, plain, sanitize, table, timestamp};
 use crate::cli::StateCommand;
+use crate::client::reset::Rebuilt;
+use bruit_api::state::{Detector, Disagreement, Endpoint, Exchange, NodePhi, PhiReport, Removed, StateValue};
 use serde_json::Value;
-use std::time::Duration;
 
-pub(super) fn text(command: &StateCommand, value: &Value) {
+pub(super) fn text(command: &StateCommand, body: &Value) -> Result<(), Failure> {
     match command {
-        StateCommand::Set { .. } | StateCommand::Watch => {
-            println!("{}={} at version {}", key(value), sanitize(as_text(&value["value"])), value["version"])
+        StateCommand::Set { .. } => {
+            let value: StateValue = decode(body)?;
+            println!("{} at version {}", assignment(&value), value.version);
         }
-        StateCommand::Get { .. } => println!("{}", sanitize(as_text(&value["value"]))),
-        StateCommand::Rm { .. } => match &value["holds"] {
-            Value::Null => println!("removed {}", key(value)),
-            remaining => {
-                let (by, later) = (sanitize(as_text(&remaining["node"])), sanitize(as_text(&remaining["value"])));
-                println!(
-                    "removed the value that {} wrote to {}; the later value {later} from {by} remains",
-                    sanitize(as_text(&value["node"])),
-                    key(value)
-                );
-            }
-        },
-        StateCommand::Ls { phi: true, .. } => phi_table(value),
-        StateCommand::Ls { .. } => value.as_array().into_iter().flatten().for_each(|node| {
-            let missing = if node["alive"] == false { " unreachable" } else { "" };
-            println!("{} {}:{}{missing}", sanitize(as_text(&node["node"])), node["generation"], node["version"]);
-            for item in node["values"].as_array().into_iter().flatten() {
-                println!("  {}={}:{}", key(item), sanitize(as_text(&item["value"])), item["version"]);
-            }
-        }),
-        StateCommand::Reset { .. } => rebuilt(value),
+        StateCommand::Get { .. } => println!("{}", sanitize(&decode::<StateValue>(body)?.value)),
+        StateCommand::Rm { .. } => removed(&decode(body)?),
+        StateCommand::Ls { phi: true, .. } => phi_table(&decode(body)?),
+        StateCommand::Ls { .. } => decode::<Vec<Endpoint>>(body)?.iter().for_each(endpoint),
         StateCommand::Trace => {
-            println!("with {}", sanitize(as_text(&value["with"])));
-            for step in ["syn", "ack", "ack2"] {
-                let item: Vec<&str> = value[step].as_array().into_iter().flatten().map(as_text).collect();
-                println!("{step:<4} {}", sanitize(&item.join(" ")));
+            let Exchange { with, syn, ack, ack2, .. } = decode(body)?;
+            println!("with {}", sanitize(&with));
+            for (step, items) in [("syn", syn), ("ack", ack), ("ack2", ack2)] {
+                println!("{step:<4} {}", sanitize(&items.join(" ")));
             }
         }
+        // These commands print their own output, because they have no single response.
+        StateCommand::Reset { .. } | StateCommand::Watch => {}
     }
+    Ok(())
 }
 
 /// Formats a key as `[NS/]KEY`, the form that the command line accepts.
-pub(super) fn key(value: &Value) -> String {
-    let namespace = value["namespace"].as_str().map(|namespace| format!("{namespace}/")).unwrap_or_default();
-    sanitize(&format!("{namespace}{}", as_text(&value["key"])))
+pub(super) fn key(namespace: &Option<String>, name: &str) -> String {
+    sanitize(&namespace.as_ref().map_or_else(|| name.into(), |namespace| format!("{namespace}/{name}")))
+}
+
+fn assignment(value: &StateValue) -> String {
+    format!("{}={}", key(&value.namespace, &value.key), sanitize(&value.value))
+}
+
+fn removed(removed: &Removed) {
+    let key = key(&removed.namespace, &removed.key);
+    let Some(remaining) = &removed.holds else { return println!("removed {key}") };
+    let [node, by, later] = [&removed.node, &remaining.node, &remaining.value].map(|text| sanitize(text));
+    println!("removed the value that {node} wrote to {key}; the later value {later} from {by} remains");
+}
+
+fn endpoint(Endpoint { node, alive, generation, version, values }: &Endpoint) {
+    println!("{} {generation}:{version}{}", sanitize(node), if *alive { "" } else { " unreachable" });
+    values.iter().for_each(|value| println!("  {}:{}", assignment(value), value.version));
 }
 
 /// Prints each node's phi, and its status according to each failure detector.
-fn phi_table(value: &Value) {
-    let decides = if value["detector"] == "both" { "swim decides, phi is only reported" } else { "phi decides" };
-    println!("detector {}: {decides}; a node is unreachable above phi {}", as_text(&value["detector"]), value["threshold"]);
+fn phi_table(PhiReport { detector, threshold, nodes, disagreements }: &PhiReport) {
+    let decides = if *detector == Detector::Both { "swim decides, phi is only reported" } else { "phi decides" };
+    println!("detector {detector}: {decides}; a node is unreachable above phi {threshold:?}");
     let header = ["NODE", "PHI", "MEAN GAP", "SAMPLES", "LAST", "BY PHI", "BY SWIM"].map(str::to_owned);
-    let rows = value["nodes"].as_array().into_iter().flatten().map(|entry| {
+    let row = |node: &NodePhi| {
         [
-            sanitize(as_text(&entry["node"])),
-            entry["phi"].as_f64().map_or_else(|| "-".into(), |phi| format!("{phi:.2}")),
-            millis(&entry["mean_ms"]),
-            entry["samples"].to_string(),
-            millis(&entry["last_ms"]),
-            plain(&entry["by_phi"]),
-            plain(&entry["by_swim"]),
+            sanitize(&node.node),
+            plain(&node.phi.map(|phi| format!("{phi:.2}"))),
+            plain(&node.mean_ms.map(millis)),
+            node.samples.to_string(),
+            plain(&node.last_ms.map(millis)),
+            plain(&node.by_phi),
+            plain(&node.by_swim),
         ]
-    });
-    table(header, rows);
-    for d in value["disagreements"].as_array().into_iter().flatten() {
-        let item = format!("swim {}, phi {} at {}", as_text(&d["by_swim"]), as_text(&d["by_phi"]), d["phi"]);
-        println!("{}  detectors disagreed on {}: {item}", timestamp(&d["at_ms"]), sanitize(as_text(&d["node"])));
+    };
+    table(header, nodes.iter().map(row));
+    for Disagreement { node, at_ms, by_swim, by_phi, phi } in disagreements {
+        println!("{}  detectors disagreed on {}: swim {by_swim}, phi {by_phi} at {phi:?}", timestamp(*at_ms), sanitize(node));
     }
 }
 
-fn millis(value: &Value) -> String {
-    value.as_u64().map_or_else(|| "-".into(), |ms| humantime::format_duration(Duration::from_millis(ms)).to_string())
-}
-
 /// Prints the result of `state reset`.
-pub(in crate::client) fn rebuilt(value: &Value) {
-    let count = |name: &str| value[name].as_u64().unwrap_or_default();
-    let (name, took) = (sanitize(as_text(&value["namespace"])), millis(&value["took_ms"]));
-    println!("rebuilt {name}: {} keys from {} writers in {took}", count("keys"), count("writers"));
-    match count("keys_before").saturating_sub(count("keys")) {
-        0 => {}
-        missing => {
-            println!(
-                "{missing} keys were not restored: no peer has them, or they violate their schema (bruit_state_refused_total)"
-            )
-        }
+pub(in crate::client) fn rebuilt(Rebuilt { namespace, writers, keys_before, keys, took_ms }: &Rebuilt<'_>) {
+    println!("rebuilt {}: {keys} keys from {writers} writers in {}", sanitize(namespace), millis(*took_ms));
+    let missing = keys_before.saturating_sub(*keys);
+    if missing > 0 {
+        println!("{missing} keys were not restored: no peer has them, or they violate their schema (bruit_state_refused_total)");
     }
 }

@@ -1,111 +1,97 @@
 //! Text output of `bruit why`: the history of a member's latest suspicion.
 
-use super::{as_text, sanitize, timestamp};
-use serde_json::Value;
-use std::time::Duration;
+use super::{or_empty, sanitize, seconds, timestamp};
+use bruit_api::failure_detection::{Explanation, Outcome, ProbeAction, ProbeStep, Suspicion};
 
-pub(super) fn text(why: &Value) {
+pub(super) fn text(why: &Explanation) {
     lines(why).iter().for_each(|line| println!("{line}"));
 }
 
-fn lines(why: &Value) -> Vec<String> {
-    let name = sanitize(as_text(&why["node"]));
-    let since = Duration::from_secs(why["since_ms"].as_u64().unwrap_or_default() / 1000);
-    let mut lines = vec![match why["status"].as_str() {
-        Some(status) => format!("{name} is {status} (for {})", humantime::format_duration(since)),
+fn lines(why: &Explanation) -> Vec<String> {
+    let name = sanitize(&why.node);
+    let mut lines = vec![match &why.status {
+        Some(status) => format!("{name} is {status} (for {})", seconds(why.since_ms.unwrap_or_default())),
         None => format!("{name} is no longer in the member list"),
     }];
-    let case = &why["case"];
-    if case.is_null() {
+    let Some(case) = &why.case else {
         lines.push("this agent has no record of a suspicion".into());
         return lines;
-    }
-    let begin = case["at_ms"].as_u64().unwrap_or_default();
-    let accusers = list(&case["accusers"]);
-    if !accusers.is_empty() {
-        let description = case["heard_from"]
-            .as_str()
-            .map_or_else(|| "detected locally".into(), |from| format!("reported by {}", sanitize(from)));
-        lines.push(format!("suspected {} in incarnation {}: {description}", timestamp(&case["at_ms"]), case["incarnation"]));
-        for (i, accuser) in accusers.iter().enumerate() {
+    };
+    if !case.accusers.is_empty() {
+        let source =
+            case.heard_from.as_ref().map_or_else(|| "detected locally".into(), |from| format!("reported by {}", sanitize(from)));
+        lines.push(format!("suspected {} in incarnation {}: {source}", timestamp(case.at_ms), case.incarnation));
+        for (i, accuser) in case.accusers.iter().enumerate() {
             let entry = if i == 0 { "raised the suspicion" } else { "confirmed it" };
-            lines.push(format!("  {:<9} {} {entry}", offset(accuser, begin), sanitize(as_text(&accuser["node"]))));
+            lines.push(format!("  {:<9} {} {entry}", offset(accuser.at_ms, case.at_ms), sanitize(&accuser.node)));
         }
-        lines.extend(probe(list(&case["own_probe"]), begin));
-        lines.push(format!(
-            "local health score at the time: {} (0 is healthy, 7 the worst){}",
-            case["own_health"],
-            phi(why, case)
-        ));
+        lines.extend(probe(&case.own_probe, case.at_ms));
+        lines.push(format!("local health score at the time: {} (0 is healthy, 7 the worst){}", case.own_health, phi(why, case)));
     }
-    lines.push(end(case, begin));
+    lines.push(end(case));
     lines
 }
 
 /// Formats the steps of the local probe, with times relative to the start of the suspicion. Simultaneous steps share a line.
-fn probe(steps: &[Value], begin: u64) -> Vec<String> {
+fn probe(steps: &[ProbeStep], begin: u64) -> Vec<String> {
     if steps.is_empty() {
         return vec!["local probe: none, this agent had not probed the member".into()];
     }
     let mut lines = vec!["local probe, before the suspicion:".to_owned()];
-    for same in steps.chunk_by(|a, b| a["at_ms"] == b["at_ms"]) {
+    for same in steps.chunk_by(|a, b| a.at_ms == b.at_ms) {
         let mut actions: Vec<String> = Vec::new();
-        for alike in same.chunk_by(|a, b| a["what"] == b["what"]) {
-            let helpers: Vec<String> = alike.iter().map(|step| sanitize(as_text(&step["helper"]))).collect();
-            actions.push(match as_text(&alike[0]["what"]) {
-                "ping" => "direct ping".into(),
-                "ask-helper" => format!("indirect ping via {}", helpers.join(", ")),
-                "stream" => "TCP ping".into(),
-                "stream-failed" => "TCP ping failed".into(),
-                "nack" => format!("nack from {}", helpers.join(", ")),
+        for alike in same.chunk_by(|a, b| a.what == b.what) {
+            let helpers: Vec<String> = alike.iter().map(|step| sanitize(or_empty(&step.helper))).collect();
+            actions.push(match alike[0].what {
+                ProbeAction::Ping => "direct ping".into(),
+                ProbeAction::AskHelper => format!("indirect ping via {}", helpers.join(", ")),
+                ProbeAction::Stream => "TCP ping".into(),
+                ProbeAction::StreamFailed => "TCP ping failed".into(),
+                ProbeAction::Nack => format!("nack from {}", helpers.join(", ")),
                 _ => "no ack: probe failed".into(),
             });
         }
-        lines.push(format!("  {:<9} {}", offset(&same[0], begin), actions.join("; ")));
+        lines.push(format!("  {:<9} {}", offset(same[0].at_ms, begin), actions.join("; ")));
     }
     lines
 }
 
-fn phi(why: &Value, case: &Value) -> String {
-    let one = |when: &str, phi: &Value| phi.as_f64().map(|phi| format!("{when} {phi:.2}"));
-    let both: Vec<String> = [one("then", &case["phi"]), one("now", &why["phi"])].into_iter().flatten().collect();
+fn phi(why: &Explanation, case: &Suspicion) -> String {
+    let one = |when: &str, phi: Option<f64>| phi.map(|phi| format!("{when} {phi:.2}"));
+    let both: Vec<String> = [one("then", case.phi), one("now", why.phi)].into_iter().flatten().collect();
     if both.is_empty() { String::new() } else { format!("; phi {}", both.join(", ")) }
 }
 
-fn end(case: &Value, begin: u64) -> String {
-    let end = &case["end"];
-    if end.is_null() {
-        return "still suspected: the member can still refute".into();
-    }
-    let from = end["heard_from"].as_str().map(sanitize);
-    let suspected = !list(&case["accusers"]).is_empty();
-    let when = if suspected { offset(end, begin) } else { timestamp(&end["at_ms"]) };
-    let description = match (as_text(&end["how"]), from) {
-        ("refuted", Some(from)) => format!("refuted, reported by {from}"),
-        ("refuted", None) => "refuted by this agent, which was the suspect".into(),
-        ("dead", Some(from)) => format!("dead, reported by {from}"),
-        ("dead", None) => "dead: the suspicion timed out on this agent".into(),
+fn end(case: &Suspicion) -> String {
+    let Some(end) = &case.end else { return "still suspected: the member can still refute".into() };
+    let from = end.heard_from.as_deref().map(sanitize);
+    let suspected = !case.accusers.is_empty();
+    let when = if suspected { offset(end.at_ms, case.at_ms) } else { timestamp(end.at_ms) };
+    let description = match (&end.how, from) {
+        (Outcome::Refuted, Some(from)) => format!("refuted, reported by {from}"),
+        (Outcome::Refuted, None) => "refuted by this agent, which was the suspect".into(),
+        (Outcome::Dead, Some(from)) => format!("dead, reported by {from}"),
+        (Outcome::Dead, None) => "dead: the suspicion timed out on this agent".into(),
         (_, Some(from)) => format!("left, reported by {from}"),
         (_, None) => "left: requested on this agent".into(),
     };
     format!("{}{when} {description}", if suspected { "ended " } else { "" })
 }
 
-/// Formats the signed offset of an entry's time from `begin`, the start of the suspicion.
-fn offset(entry: &Value, begin: u64) -> String {
-    let at = entry["at_ms"].as_u64().unwrap_or_default();
+/// Formats the signed offset of `at` from `begin`, the start of the suspicion.
+fn offset(at: u64, begin: u64) -> String {
     let sign = if at < begin { "-" } else { "+" };
     format!("{sign}{} ms", at.abs_diff(begin))
-}
-
-fn list(value: &Value) -> &[Value] {
-    value.as_array().map_or(&[], Vec::as_slice)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use serde_json::{Value, json};
+
+    fn lines_of(why: Value) -> Vec<String> {
+        lines(&serde_json::from_value(why).unwrap())
+    }
 
     fn step(at_ms: u64, entry: &str, helper: Option<&str>) -> Value {
         json!({ "at_ms": at_ms, "what": entry, "helper": helper })
@@ -129,7 +115,7 @@ mod tests {
             "own_probe": probe,
             "end": { "at_ms": 101_630, "how": "dead", "heard_from": null },
         });
-        let output = lines(&json!({ "node": "c", "status": "dead", "since_ms": 3500, "phi": 9.25, "case": case }));
+        let output = lines_of(json!({ "node": "c", "status": "dead", "since_ms": 3500, "phi": 9.25, "case": case }));
         let expected = [
             "c is dead (for 3s)",
             "suspected 1970-01-01T00:01:40Z in incarnation 2: detected locally",
@@ -151,9 +137,9 @@ mod tests {
     fn status_without_a_suspicion_shows_its_source_and_age() {
         let end = json!({ "at_ms": 5_000, "how": "left", "heard_from": "b\u{1b}" });
         let case = json!({ "at_ms": 5_000, "accusers": [], "own_probe": [], "end": end });
-        let output = lines(&json!({ "node": "c", "status": "left", "since_ms": 0, "case": case }));
+        let output = lines_of(json!({ "node": "c", "status": "left", "since_ms": 0, "case": case }));
         assert_eq!(output, ["c is left (for 0s)", "1970-01-01T00:00:05Z left, reported by b\\u{1b}"]);
-        let output = lines(&json!({ "node": "c", "status": "alive", "since_ms": 61_000, "case": null }));
+        let output = lines_of(json!({ "node": "c", "status": "alive", "since_ms": 61_000, "case": null }));
         assert_eq!(output, ["c is alive (for 1m 1s)", "this agent has no record of a suspicion"]);
     }
 }

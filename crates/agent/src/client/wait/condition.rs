@@ -3,9 +3,15 @@
 use crate::cli::{StateCommand, WaitOptions};
 use crate::client::http::{Reply, escape};
 use crate::client::{Failure, HEALTH_PATH, Request, error_response, find, kv, state_request};
-use bruit_daemon::kv::value_of;
+use bruit_api::health::Health;
+use bruit_api::kv::{Entry, ReplicaStatus, Stage};
+use bruit_api::membership::{Member, MembershipMode, Peers};
+use bruit_api::problem::ProblemCode;
+use bruit_api::process::Info;
+use bruit_api::ring::{Ring, RingStatus};
+use bruit_api::state::StateValue;
 use bruit_http::abridge;
-use serde_json::Value;
+use serde::de::DeserializeOwned;
 use std::fmt;
 use std::os::unix::ffi::OsStrExt;
 
@@ -96,52 +102,51 @@ impl<'a> Condition<'a> {
     /// The codes `UNREACHABLE` and `TIMEOUT` mean that a later check may succeed. All others are permanent.
     pub(super) async fn observe(&self, agent: Option<&str>) -> Result<Observation, Failure> {
         Ok(match *self {
-            Condition::Ready => observe_health(&body(get(agent, HEALTH_PATH).await?)?, "ready", "ready"),
-            Condition::Healthy => observe_health(&body(get(agent, HEALTH_PATH).await?)?, "ok", "healthy"),
+            Condition::Ready => observe_health(agent, |health| health.ready, "ready").await?,
+            Condition::Healthy => observe_health(agent, |health| health.ok, "healthy").await?,
             Condition::Members(min) => {
-                let info = body(get(agent, "/v1/info").await?)?;
-                if info["membership"] == "partial" {
-                    let size = body(get(agent, "/v1/peers").await?)?["size"].as_u64().unwrap_or_default();
+                let info: Info = get(agent, "/v1/info").await?.decode()?;
+                if info.membership == MembershipMode::Partial {
+                    let size = u64::from(get(agent, "/v1/peers").await?.decode::<Peers>()?.size);
                     Observation { met: size >= min, state: format!("about {} in the cluster", kv::counted(size, "node")) }
                 } else {
-                    at_least(min, info["members"]["alive"].as_u64().unwrap_or_default(), "alive member")
+                    at_least(min, info.members.alive as u64, "alive member")
                 }
             }
             Condition::Member { name, status } => {
                 let reply = get(agent, &format!("/v1/members/{}", escape(name))).await?;
-                if reply.value["code"] == "unknown-member" {
+                if reply.has_code(&ProblemCode::UnknownMember) {
                     return Ok(Observation::unmet(format!("member {name:?} is unknown")));
                 }
-                let member = body(reply)?;
-                let actual = member["status"].as_str().unwrap_or_default();
-                Observation { met: actual == status, state: format!("member {name:?} has status {actual}") }
+                let actual = reply.decode::<Member>()?.status;
+                Observation { met: actual.as_str() == status, state: format!("member {name:?} has status {actual}") }
             }
             Condition::Key { key, expected } => {
                 let reply = get(agent, &format!("/v1/kv/{}?trace", escape(key))).await?;
-                let entry = if reply.value["code"] == "unknown-key" { None } else { Some(kv_body(reply)?) };
-                expected.compare(&format!("key {key:?}"), entry.as_ref())
+                let entry = if reply.has_code(&ProblemCode::UnknownKey) { None } else { Some(kv_body::<Entry>(reply)?) };
+                expected.compare(&format!("key {key:?}"), entry.map(|entry| entry.bytes()))
             }
             Condition::State { key, node, expected } => {
                 let request = state_request(&StateCommand::Get { key: key.into(), node: node.map(str::to_owned) });
                 let reply = get(agent, &request.path).await?;
-                if reply.value["code"] == "unknown-member" {
+                if reply.has_code(&ProblemCode::UnknownMember) {
                     return Ok(Observation::unmet(format!("no state received from node {:?}", node.unwrap_or_default())));
                 }
-                let entry = if reply.value["code"] == "unknown-key" { None } else { Some(body(reply)?) };
-                expected.compare(&state_key(key, node), entry.as_ref())
+                let entry = if reply.has_code(&ProblemCode::UnknownKey) { None } else { Some(reply.decode::<StateValue>()?) };
+                expected.compare(&state_key(key, node), entry.map(|entry| entry.value.into_bytes()))
             }
             Condition::Replicas(min) => {
-                let database = kv_body(get(agent, "/v1/database").await?)?;
-                match database["stage"].as_str() {
+                let database: ReplicaStatus = kv_body(get(agent, "/v1/database").await?)?;
+                match database.stage {
                     // `members` lists the other replicas. The agent is one only when it has a complete copy.
-                    Some("whole") => at_least(min, list(&database["members"]).count() as u64 + 1, "replica"),
+                    Stage::Readable => at_least(min, database.members.len() as u64 + 1, "replica"),
                     _ => Observation::unmet("the agent does not have a complete copy yet"),
                 }
             }
             Condition::RingMembers(min) => {
-                let ring = body(get(agent, "/v1/ring").await?)?;
+                let ring: Ring = get(agent, "/v1/ring").await?.decode()?;
                 // A member whose slots are held is down, whatever its last status was.
-                let ready = list(&ring["members"]).filter(|member| member["standing"] == "ready" && member["held"] != true);
+                let ready = ring.members.iter().filter(|member| member.standing == RingStatus::Ready && !member.held);
                 at_least(min, ready.count() as u64, "ready ring member")
             }
         })
@@ -165,9 +170,9 @@ impl fmt::Display for Condition<'_> {
 }
 
 impl Expected<'_> {
-    /// Compares the entry that the agent returned for the key `label`, or `None` if it does not exist.
-    fn compare(self, label: &str, entry: Option<&Value>) -> Observation {
-        let (met, state) = match (self, entry.map(value_of)) {
+    /// Compares the value that the agent returned for the key `label`, or `None` if it does not exist.
+    fn compare(self, label: &str, value: Option<Vec<u8>>) -> Observation {
+        let (met, state) = match (self, value) {
             (_, None) => (matches!(self, Expected::Absent), "does not exist".into()),
             (Expected::Value(expected), Some(actual)) => (actual == expected, format!("has the value {}", quoted(&actual))),
             (_, Some(_)) => (matches!(self, Expected::Present), "exists".into()),
@@ -188,39 +193,31 @@ impl fmt::Display for Expected<'_> {
 
 /// Sends a request on a new connection. The agent is looked up each time, because it may have started or restarted.
 async fn get(agent: Option<&str>, path: &str) -> Result<Reply, Failure> {
-    let reply = find::agent(agent).await?.request(&Request { method: "GET", path: path.into(), body: None }).await?;
+    let reply = find::agent(agent).await?.request(&Request::get(path)).await?;
     // The agent is starting, stopping, bootstrapping or overloaded, or a proxy cannot reach it.
     if [429, 502, 503].contains(&reply.status) {
-        return Err(Failure { code: Failure::UNREACHABLE, ..error_response(reply.status, &reply.value) });
+        return Err(Failure { code: Failure::UNREACHABLE, ..error_response(&reply) });
     }
     Ok(reply)
 }
 
-/// Returns the body of a successful response.
-fn body(Reply { status, value }: Reply) -> Result<Value, Failure> {
-    if (200..300).contains(&status) { Ok(value) } else { Err(error_response(status, &value)) }
+/// Decodes a successful response from the key-value store. Errors have the exit codes of `bruit kv`.
+fn kv_body<T: DeserializeOwned>(reply: Reply) -> Result<T, Failure> {
+    kv::failure_of(&reply).map_or_else(|| reply.decode(), Err)
 }
 
-/// Returns the body of a successful response from the key-value store. Errors have the exit codes of `bruit kv`.
-fn kv_body(reply: Reply) -> Result<Value, Failure> {
-    kv::failure_of(&reply).map_or(Ok(reply.value), Err)
-}
-
-/// Reads the boolean `field` of a health report. If it is false, the observation includes the causes of the failed checks.
-fn observe_health(health: &Value, field: &str, adjective: &str) -> Observation {
-    if health[field] == true {
-        return Observation { met: true, state: format!("the agent is {adjective}") };
+/// Checks whether the health report `passes`. If not, the observation includes the causes of the failed checks.
+async fn observe_health(agent: Option<&str>, passes: fn(&Health) -> bool, adjective: &str) -> Result<Observation, Failure> {
+    let health: Health = get(agent, HEALTH_PATH).await?.decode()?;
+    if passes(&health) {
+        return Ok(Observation { met: true, state: format!("the agent is {adjective}") });
     }
-    let problems = health["problems"].as_object().into_iter().flatten().filter_map(|(_, problem)| problem.as_str());
-    Observation::unmet(problems.fold(format!("the agent is not {adjective}"), |state, problem| state + "; " + problem))
+    let state = format!("the agent is not {adjective}");
+    Ok(Observation::unmet(health.problems.values().fold(state, |state, problem| state + "; " + problem)))
 }
 
 fn at_least(min: u64, count: u64, noun: &str) -> Observation {
     Observation { met: count >= min, state: kv::counted(count, noun) }
-}
-
-fn list(value: &Value) -> impl Iterator<Item = &Value> {
-    value.as_array().into_iter().flatten()
 }
 
 fn state_key(key: &str, node: Option<&str>) -> String {

@@ -28,9 +28,9 @@ fn openapi_lists_every_problem_code() {
             produced.extend(code);
         }
     }
-    let document: Value = serde_json::from_str(bruit_daemon::OPENAPI).unwrap();
+    let document: Value = serde_json::from_str(bruit_api::OPENAPI).unwrap();
     let listed = document["components"]["schemas"]["Problem"]["properties"]["code"]["enum"].as_array().unwrap();
     let listed: BTreeSet<&str> = listed.iter().filter_map(Value::as_str).collect();
     let (missing, unused): (Vec<_>, Vec<_>) = (produced.difference(&listed).collect(), listed.difference(&produced).collect());
-    assert!(missing.is_empty() && unused.is_empty(), "openapi.json lacks {missing:?}, and lists {unused:?} without use");
+    assert!(missing.is_empty() && unused.is_empty(), "ProblemCode lacks {missing:?}, and lists {unused:?} without use");
 }

@@ -2,7 +2,7 @@
 
 use bruit::stacks::aggregate::{MAX_TOP, Refused};
 use bruit::{NodeValue, Query, Summary};
-use serde_json::{Value, json};
+use bruit_api::aggregate::{self as api, AggregateValue};
 use std::fmt;
 use std::str::FromStr;
 
@@ -81,28 +81,28 @@ impl AggregateFn {
     }
 
     /// Returns the function's value for `summary`. The average, extremes and percentiles are null if no node has the gauge.
-    pub(crate) fn value(self, summary: &Summary) -> Value {
-        let value = |sample: &Option<NodeValue>| json!(sample.as_ref().map(|sample| sample.value));
+    pub(crate) fn value(self, summary: &Summary) -> AggregateValue {
+        let value = |sample: &Option<NodeValue>| AggregateValue::Number(sample.as_ref().map(|sample| sample.value));
         match self {
-            AggregateFn::Average => json!(summary.average),
-            AggregateFn::Sum => json!(summary.sum),
+            AggregateFn::Average => AggregateValue::Number(summary.average),
+            AggregateFn::Sum => AggregateValue::Number(Some(summary.sum)),
             AggregateFn::Min => value(&summary.min),
             AggregateFn::Max => value(&summary.max),
-            AggregateFn::Count => json!(summary.count),
+            AggregateFn::Count => AggregateValue::Count(summary.count),
             AggregateFn::Percentile(percent) => {
                 // The sketch is accurate to 1 %, so its estimate may lie outside the exact minimum and maximum.
                 let bounds = summary.min.as_ref().zip(summary.max.as_ref());
                 let found = summary.sketch.quantile(percent / 100.0).zip(bounds);
-                json!(found.map(|(found, (min, max))| found.clamp(min.value, max.value)))
+                AggregateValue::Number(found.map(|(found, (min, max))| found.clamp(min.value, max.value)))
             }
-            AggregateFn::Top(_) => summary.top.iter().map(sample_json).collect(),
+            AggregateFn::Top(_) => AggregateValue::Top(summary.top.iter().map(node_value).collect()),
         }
     }
 }
 
-/// Converts a gauge value and its node to JSON.
-pub(crate) fn sample_json(sample: &NodeValue) -> Value {
-    json!({ "value": sample.value, "node": &*sample.node })
+/// Converts a gauge value and its node for a response.
+pub(super) fn node_value(sample: &NodeValue) -> api::NodeValue {
+    api::NodeValue { value: sample.value, node: sample.node.to_string() }
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Routes that set the local node's gauges and aggregate gauges across the cluster.
 
-use super::function::{AggregateFn, sample_json};
+use super::function::{AggregateFn, node_value};
 use crate::agent::Agent;
 use crate::settings::normalize_number;
 use axum::Json;
@@ -9,11 +9,11 @@ use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::routing;
 use bruit::stacks::aggregate::Refused;
 use bruit::{CallError, Filter, Node, Query, Summary, Watch};
+use bruit_api::aggregate::{self as api, Coverage, Gauge, GaugeCount, Gauges, NewGauge};
 use bruit_http::{Body, JsonResult, Path, Problem, Routes, body_json};
 use bruit_observer::StreamPermit;
 use futures_util::{Stream, stream};
-use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -79,59 +79,49 @@ impl AggregateQuery {
     }
 }
 
-/// Returns, as JSON, how many of the expected members responded and which did not.
-fn coverage(summary: &Summary) -> Value {
-    let mut missing: Vec<&str> = summary.missing.iter().map(|name| &**name).collect();
+/// Returns how many of the expected members responded and which did not.
+fn coverage(summary: &Summary) -> Coverage {
+    let mut missing: Vec<String> = summary.missing.iter().map(ToString::to_string).collect();
     missing.sort_unstable();
-    let named = &missing[..missing.len().min(MAX_NAMED_MISSING)];
-    let unnamed = missing.len() - named.len() + summary.unnamed as usize;
-    json!({ "answered": summary.answered, "of": summary.expected(), "missing": named, "unnamed": unnamed })
+    missing.truncate(MAX_NAMED_MISSING);
+    let unnamed = summary.missing.len() - missing.len() + summary.unnamed as usize;
+    Coverage { answered: summary.answered, of: summary.expected(), missing, unnamed }
 }
 
-fn summary_json(name: &str, function: Option<AggregateFn>, summary: &Summary) -> Value {
-    let mut body = json!({
-        "name": name,
-        "count": summary.count,
-        "sum": summary.sum,
-        "average": summary.average,
-        "min": summary.min.as_ref().map(sample_json),
-        "max": summary.max.as_ref().map(sample_json),
-    });
-    bruit_observer::merge(&mut body, coverage(summary));
-    if let Some(function) = function {
-        bruit_observer::merge(&mut body, json!({ "fn": function.to_string(), "value": function.value(summary) }));
+fn response(name: &str, function: Option<AggregateFn>, summary: &Summary) -> api::Summary {
+    api::Summary {
+        name: name.into(),
+        count: summary.count,
+        sum: summary.sum,
+        average: summary.average,
+        min: summary.min.as_ref().map(node_value),
+        max: summary.max.as_ref().map(node_value),
+        function: function.map(|function| function.to_string()),
+        value: function.map(|function| function.value(summary)),
+        coverage: coverage(summary),
     }
-    body
 }
 
 /// Lists the gauges in the cluster, each with the number of nodes that have it.
-async fn all(State(agent): State<Arc<Agent>>, params: Params) -> JsonResult {
+async fn all(State(agent): State<Arc<Agent>>, params: Params) -> JsonResult<Gauges> {
     let request = AggregateQuery::read(params, &["tag", "node", "wait_ms"])?;
     let summary = agent.node.aggregate().query(Query::names().within(request.group), request.wait).await?;
-    let gauges = summary.names.iter().map(|(name, nodes)| json!({ "name": &**name, "nodes": nodes }));
-    let mut body = json!({ "numbers": gauges.collect::<Vec<_>>() });
-    bruit_observer::merge(&mut body, coverage(&summary));
-    Ok(Json(body))
+    let numbers = summary.names.iter().map(|(name, nodes)| GaugeCount { name: name.to_string(), nodes: *nodes }).collect();
+    Ok(Json(Gauges { numbers, coverage: coverage(&summary) }))
 }
 
 const PARAMS: [&str; 4] = ["fn", "tag", "node", "wait_ms"];
 
 /// Aggregates a gauge over all members, or over those that match the filter.
-async fn get(State(agent): State<Arc<Agent>>, Path(name): Path<String>, params: Params) -> JsonResult {
+async fn get(State(agent): State<Arc<Agent>>, Path(name): Path<String>, params: Params) -> JsonResult<api::Summary> {
     let request = AggregateQuery::read(params, &PARAMS)?;
     let summary = agent.node.aggregate().query(request.query(&name)?, request.wait).await?;
-    Ok(Json(summary_json(&name, request.function, &summary)))
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct NewValue {
-    value: Value,
+    Ok(Json(response(&name, request.function, &summary)))
 }
 
 /// Sets a gauge on the local node. The value is a JSON number, or a string that contains a number.
-async fn set(State(agent): State<Arc<Agent>>, Path(name): Path<String>, body: Body) -> JsonResult {
-    let NewValue { value } = body_json(&body)?;
+async fn set(State(agent): State<Arc<Agent>>, Path(name): Path<String>, body: Body) -> JsonResult<Gauge> {
+    let NewGauge { value } = body_json(&body)?;
     let input = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     let input = bruit_http::abridge(&input);
     let number = match &value {
@@ -147,13 +137,13 @@ async fn set(State(agent): State<Arc<Agent>>, Path(name): Path<String>, body: Bo
         }
         _ => error.into(),
     })?;
-    Ok(Json(json!({ "name": name, "node": agent.node.name(), "value": number })))
+    Ok(Json(Gauge { name, node: agent.node.name().into(), value: Some(number) }))
 }
 
 /// Removes a gauge from the local node.
-async fn remove(State(agent): State<Arc<Agent>>, Path(name): Path<String>) -> JsonResult {
+async fn remove(State(agent): State<Arc<Agent>>, Path(name): Path<String>) -> JsonResult<Gauge> {
     agent.node.aggregate().remove(&name).await?;
-    Ok(Json(json!({ "name": name, "node": agent.node.name() })))
+    Ok(Json(Gauge { name, node: agent.node.name().into(), value: None }))
 }
 
 /// The source of a stream's results.
@@ -209,8 +199,8 @@ async fn watch(
             Some(first) => first,
             None => reader.source.next(reader.request.wait).await?,
         };
-        let body = summary_json(&reader.name, reader.request.function, &summary);
-        Some((Ok(Event::default().event("aggregate").data(body.to_string())), reader))
+        let body = response(&reader.name, reader.request.function, &summary);
+        Some((Ok(Event::default().event("aggregate").json_data(body).ok()?), reader))
     });
     Ok(Sse::new(events).keep_alive(KeepAlive::default()))
 }

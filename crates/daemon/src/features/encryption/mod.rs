@@ -6,8 +6,8 @@ use crate::settings::{ENCRYPT_MODES, Settings, word};
 use axum::extract::State;
 use axum::{Json, routing};
 use bruit::{Builder, CallError};
+use bruit_api::encryption::Keys;
 use bruit_http::{JsonResult, Routes};
-use serde_json::json;
 use std::sync::Arc;
 
 pub(super) const FEATURE: Feature = Feature {
@@ -40,8 +40,7 @@ async fn reload(agent: &Agent, new: &Settings, changed: &[&str]) -> Result<(), C
 }
 
 /// Returns the encryption mode and the ids of the encryption keys, primary key first.
-async fn keys(State(agent): State<Arc<Agent>>) -> JsonResult {
-    let ids = agent.node.key_ids().await?;
-    let ids: Vec<String> = ids.iter().map(ToString::to_string).collect();
-    Ok(Json(json!({ "encrypt": word(&ENCRYPT_MODES, &agent.settings().encrypt_mode()), "keys": ids })))
+async fn keys(State(agent): State<Arc<Agent>>) -> JsonResult<Keys> {
+    let keys = agent.node.key_ids().await?.iter().map(ToString::to_string).collect();
+    Ok(Json(Keys { encrypt: word(&ENCRYPT_MODES, &agent.settings().encrypt_mode()).into(), keys }))
 }

@@ -6,10 +6,9 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing;
 use bruit::{EventId, Infection, InfectionState, Tree};
+use bruit_api::events::{self as api, Branch, RecentEvent, TreeQuery};
 use bruit_http::{JsonResult, Problem, Query, Routes};
 use bruit_observer::unix_ms;
-use serde::Deserialize;
-use serde_json::json;
 use std::sync::Arc;
 use std::time::SystemTime;
 
@@ -18,7 +17,7 @@ pub(super) fn routes() -> Routes<Arc<Agent>> {
 }
 
 /// Lists the node's recent events, oldest first. Events that it is known to be missing come last and have no name.
-async fn all(State(agent): State<Arc<Agent>>) -> JsonResult {
+async fn all(State(agent): State<Arc<Agent>>) -> JsonResult<Vec<RecentEvent>> {
     let recent = agent.node.recent_events().await?;
     let members = agent.node.members().await?;
     let name = |peer| {
@@ -27,32 +26,27 @@ async fn all(State(agent): State<Arc<Agent>>) -> JsonResult {
     };
     let row = |infection: &Infection| {
         let (state, left) = match infection.standing {
-            InfectionState::Infective { left } => ("infective", Some(left)),
-            InfectionState::Removed => ("removed", None),
+            InfectionState::Infective { left } => (api::InfectionState::Infective, left),
+            InfectionState::Removed => (api::InfectionState::Removed, None),
         };
-        json!({
-            "id": infection.event.stamp.id.to_string(),
-            "name": &*infection.event.name,
-            "from": name(infection.event.stamp.id.origin),
-            "age_ms": infection.age.as_millis() as u64,
-            "state": state,
-            "sends_left": left,
-            "hop": infection.hop,
-            "via": infection.via.map(name),
-        })
+        RecentEvent {
+            id: Some(infection.event.stamp.id.to_string()),
+            name: Some(infection.event.name.to_string()),
+            from: Some(name(infection.event.stamp.id.origin)),
+            age_ms: Some(infection.age.as_millis() as u64),
+            state,
+            sends_left: Some(left),
+            hop: Some(infection.hop),
+            via: Some(infection.via.map(name)),
+        }
     };
-    let lacking = std::iter::repeat_n(json!({ "state": "susceptible" }), recent.lacking);
+    let lacking =
+        std::iter::repeat_n(RecentEvent { state: api::InfectionState::Susceptible, ..RecentEvent::default() }, recent.lacking);
     Ok(Json(recent.events.iter().map(row).chain(lacking).collect()))
 }
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct TreeQuery {
-    id: Option<String>,
-}
-
 /// Returns the infection tree of the event `id`, which defaults to the most recent event.
-async fn tree(State(agent): State<Arc<Agent>>, Query(query): Query<TreeQuery>) -> JsonResult {
+async fn tree(State(agent): State<Arc<Agent>>, Query(query): Query<TreeQuery>) -> JsonResult<api::Tree> {
     let unknown = |detail: String| Problem::new(StatusCode::NOT_FOUND, "unknown-event", detail);
     let recent = agent.node.recent_events().await?;
     let id: EventId = match query.id {
@@ -71,14 +65,14 @@ async fn tree(State(agent): State<Arc<Agent>>, Query(query): Query<TreeQuery>) -
     let now = unix_ms(SystemTime::now());
     let branch = |b: &bruit::Branch| {
         let at_ms = now.saturating_sub(b.ago.as_millis() as u64);
-        json!({ "node": &*b.node, "via": b.via.as_deref(), "hop": b.hop, "at_ms": at_ms })
+        Branch { node: b.node.to_string(), via: b.via.as_deref().map(str::to_owned), hop: b.hop, at_ms }
     };
     let names = |names: &[Arc<str>]| names.iter().map(ToString::to_string).collect::<Vec<_>>();
-    Ok(Json(json!({
-        "id": id.to_string(),
-        "name": local.map(|infection| &*infection.event.name),
-        "nodes": branches.iter().map(branch).collect::<Vec<_>>(),
-        "lacking": names(&lacking),
-        "silent": names(&silent),
-    })))
+    Ok(Json(api::Tree {
+        id: id.to_string(),
+        name: local.map(|infection| infection.event.name.to_string()),
+        nodes: branches.iter().map(branch).collect(),
+        lacking: names(&lacking),
+        silent: names(&silent),
+    }))
 }

@@ -6,9 +6,9 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use bruit::CallError;
 use bruit::stacks::swim::{MAX_PINGS, Refused};
+use bruit_api::failure_detection::{Pong, Reachability, RoundTrips};
 use bruit_http::{JsonResult, Path, Problem};
 use futures_util::{StreamExt, stream};
-use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ const PING_ATTEMPTS: u32 = 3;
 /// The maximum number of pings in flight for one request, which is half of the node's limit.
 const MAX_CONCURRENT_PINGS: usize = MAX_PINGS / 2;
 
-pub(super) async fn ping(State(agent): State<Arc<Agent>>, Path(name): Path<String>) -> JsonResult {
+pub(super) async fn ping(State(agent): State<Arc<Agent>>, Path(name): Path<String>) -> JsonResult<Pong> {
     if name == agent.node.name() {
         return Err(Problem::new(
             StatusCode::UNPROCESSABLE_ENTITY,
@@ -26,13 +26,13 @@ pub(super) async fn ping(State(agent): State<Arc<Agent>>, Path(name): Path<Strin
         ));
     }
     match agent.node.ping(&name).await? {
-        Some(rtt) => Ok(Json(json!({ "name": name, "rtt_us": rtt.as_micros() as u64 }))),
+        Some(rtt) => Ok(Json(Pong { name, rtt_us: rtt.as_micros() as u64 })),
         None => Err(Problem::new(StatusCode::GATEWAY_TIMEOUT, "silent", format!("{name} did not respond to a direct ping"))),
     }
 }
 
 /// Pings every live member and lists those that do not respond.
-pub(super) async fn reachability(State(agent): State<Arc<Agent>>) -> JsonResult {
+pub(super) async fn reachability(State(agent): State<Arc<Agent>>) -> JsonResult<Reachability> {
     let members = agent.node.members().await?;
     let live = members.iter().filter(|m| m.is_live()).map(|m| m.record.name().to_owned());
     let others: Vec<String> = live.filter(|name| name != agent.node.name()).collect();
@@ -48,13 +48,8 @@ pub(super) async fn reachability(State(agent): State<Arc<Agent>>) -> JsonResult 
     }
     rtts.sort_unstable();
     silent.sort_unstable();
-    let median = rtts.get(rtts.len() / 2);
-    Ok(Json(json!({
-        "asked": rtts.len() + silent.len(),
-        "answered": rtts.len(),
-        "silent": silent,
-        "rtt_us": { "median": median, "max": rtts.last() },
-    })))
+    let rtt_us = RoundTrips { median: rtts.get(rtts.len() / 2).copied(), max: rtts.last().copied() };
+    Ok(Json(Reachability { asked: rtts.len() + silent.len(), answered: rtts.len(), silent, rtt_us }))
 }
 
 /// Pings a member with retries. Yields `Some(Some(rtt))` on success, `Some(None)` if the member did not respond, and `None` if

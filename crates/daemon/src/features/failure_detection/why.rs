@@ -5,14 +5,14 @@ use axum::Json;
 use axum::extract::State;
 use bruit::proto::Time;
 use bruit::{Ended, SuspicionRecord, Tried};
+use bruit_api::failure_detection::{Accuser, Explanation, Outcome, ProbeAction, ProbeStep, Suspicion, SuspicionEnd};
 use bruit_http::{JsonResult, Path, Problem};
 use bruit_observer::{Names, rounded, unix_ms};
-use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::SystemTime;
 
 /// Returns the member's last suspicion: the accusers, the local probe's steps, phi and local health at the time, and the outcome.
-pub(super) async fn why(State(agent): State<Arc<Agent>>, Path(name): Path<String>) -> JsonResult {
+pub(super) async fn why(State(agent): State<Arc<Agent>>, Path(name): Path<String>) -> JsonResult<Explanation> {
     let node = &agent.node;
     let (member, case) = (node.member(&name).await?, node.last_suspicion(&name).await?);
     if member.is_none() && case.is_none() {
@@ -26,18 +26,13 @@ pub(super) async fn why(State(agent): State<Arc<Agent>>, Path(name): Path<String
         .as_ref()
         .and_then(|case| recorded.filter(|recorded| recorded.at == case.since))
         .map(|recorded| rounded(recorded.phi));
-    let details = case.map(|case| {
-        let mut details = case_json(&case, &names, clock);
-        details["phi"] = json!(phi);
-        details
-    });
-    Ok(Json(json!({
-        "node": name,
-        "status": member.as_ref().map(|m| bruit_observer::status(m.status)),
-        "since_ms": member.as_ref().map(|m| node.now().since(m.since).as_millis() as u64),
-        "phi": pulse.map(|pulse| rounded(pulse.phi)),
-        "case": details,
-    })))
+    Ok(Json(Explanation {
+        node: name,
+        status: member.as_ref().map(|m| bruit_observer::status(m.status)),
+        since_ms: member.as_ref().map(|m| node.now().since(m.since).as_millis() as u64),
+        phi: pulse.map(|pulse| rounded(pulse.phi)),
+        case: case.map(|case| suspicion(&case, phi, &names, clock)),
+    }))
 }
 
 /// The offset from the node's clock to Unix time, in milliseconds. It is sampled once, so that converted intervals are exact.
@@ -54,35 +49,35 @@ impl Clock {
     }
 }
 
-fn case_json(case: &SuspicionRecord, names: &Names, clock: Clock) -> Value {
+fn suspicion(case: &SuspicionRecord, phi: Option<f64>, names: &Names, clock: Clock) -> Suspicion {
     let name = |id: &bruit::PeerId| names.name(*id);
     let step = |step: &bruit::ProbeStep| {
         let (what, helper) = match step.what {
-            Tried::Ping => ("ping", None),
-            Tried::Helper(helper) => ("ask-helper", Some(helper)),
-            Tried::Stream => ("stream", None),
-            Tried::StreamFailed => ("stream-failed", None),
-            Tried::Nack(helper) => ("nack", Some(helper)),
-            Tried::Silence => ("silence", None),
+            Tried::Ping => (ProbeAction::Ping, None),
+            Tried::Helper(helper) => (ProbeAction::AskHelper, Some(helper)),
+            Tried::Stream => (ProbeAction::Stream, None),
+            Tried::StreamFailed => (ProbeAction::StreamFailed, None),
+            Tried::Nack(helper) => (ProbeAction::Nack, Some(helper)),
+            Tried::Silence => (ProbeAction::Silence, None),
         };
-        json!({ "at_ms": clock.unix_ms(step.at), "what": what, "helper": helper.as_ref().map(name) })
+        ProbeStep { at_ms: clock.unix_ms(step.at), what, helper: helper.as_ref().map(name) }
     };
     let end = case.end.map(|end| {
         let how = match end.how {
-            Ended::Refuted => "refuted",
-            Ended::Dead => "dead",
-            Ended::Left => "left",
+            Ended::Refuted => Outcome::Refuted,
+            Ended::Dead => Outcome::Dead,
+            Ended::Left => Outcome::Left,
         };
-        json!({ "at_ms": clock.unix_ms(end.at), "how": how, "heard_from": end.from.as_ref().map(name) })
+        SuspicionEnd { at_ms: clock.unix_ms(end.at), how, heard_from: end.from.as_ref().map(name) }
     });
-    let accusers = case.accusers.iter().map(|(by, at)| json!({ "node": name(by), "at_ms": clock.unix_ms(*at) }));
-    json!({
-        "at_ms": clock.unix_ms(case.since),
-        "incarnation": case.incarnation,
-        "heard_from": case.from.as_ref().map(name),
-        "accusers": accusers.collect::<Vec<_>>(),
-        "own_health": case.health,
-        "own_probe": case.probe.iter().map(step).collect::<Vec<_>>(),
-        "end": end,
-    })
+    Suspicion {
+        at_ms: clock.unix_ms(case.since),
+        incarnation: case.incarnation,
+        heard_from: case.from.as_ref().map(name),
+        accusers: case.accusers.iter().map(|(by, at)| Accuser { node: name(by), at_ms: clock.unix_ms(*at) }).collect(),
+        own_health: case.health,
+        own_probe: case.probe.iter().map(step).collect(),
+        phi,
+        end,
+    }
 }

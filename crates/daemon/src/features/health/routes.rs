@@ -5,10 +5,8 @@ use crate::health::Health;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::{Json, routing};
+use bruit_api::health::{self as api, ReadyQuery};
 use bruit_http::{JsonResult, Problem, Query, Routes};
-use serde::Deserialize;
-use serde_json::json;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub(super) fn routes() -> Routes<Arc<Agent>> {
@@ -19,29 +17,23 @@ pub(super) fn routes() -> Routes<Arc<Agent>> {
     ]
 }
 
-async fn health(State(agent): State<Arc<Agent>>) -> JsonResult {
+async fn health(State(agent): State<Arc<Agent>>) -> JsonResult<api::Health> {
     let report = Health::of(&agent).await?;
-    Ok(Json(json!({
-        "ok": report.is_ok(),
-        "ready": report.ready,
-        "checks": BTreeMap::from_iter(report.results()),
-        "problems": BTreeMap::from_iter(report.problems()),
-        "local_health": report.score,
-        "disk": report.disk,
-        "database": report.database,
-    })))
+    Ok(Json(api::Health {
+        ok: report.is_ok(),
+        ready: report.ready,
+        checks: report.results().map(|(name, passes)| (name.into(), passes)).collect(),
+        problems: report.problems().map(|(name, problem)| (name.into(), problem.into())).collect(),
+        local_health: report.score,
+        disk: report.disk,
+        database: report.database,
+    }))
 }
 
 /// The liveness probe. Passes if the node's task responds to a call.
 async fn livez(State(agent): State<Arc<Agent>>) -> Result<&'static str, Problem> {
     agent.node.tags().await?;
     Ok("ok\n")
-}
-
-/// The query parameters of `/readyz`.
-#[derive(Deserialize)]
-struct ReadyQuery {
-    verbose: Option<String>,
 }
 
 /// Passes if the agent is in contact with the cluster, has its data and is not leaving; `?verbose` lists each check.

@@ -5,8 +5,8 @@ use crate::agent::Agent;
 use axum::extract::State;
 use axum::{Json, routing};
 use bruit::Entry;
+use bruit_api::history::HistoryEntry;
 use bruit_http::{JsonResult, Routes};
-use serde_json::json;
 use std::sync::Arc;
 
 pub(super) const FEATURE: Feature =
@@ -17,16 +17,14 @@ fn routes() -> Routes<Arc<Agent>> {
 }
 
 /// Returns the membership commands that operators have issued, oldest first.
-async fn history(State(agent): State<Arc<Agent>>) -> JsonResult {
+async fn history(State(agent): State<Arc<Agent>>) -> JsonResult<Vec<HistoryEntry>> {
     let all = agent.node.history().await?;
-    let entry = |e: &Arc<Entry>| {
-        json!({
-            "at_ms": e.at.0,
-            "what": e.what.to_string(),
-            "node": &*e.node,
-            "by": &*e.by,
-            "ltime": e.id.ltime,
-        })
+    let entry = |e: &Arc<Entry>| HistoryEntry {
+        at_ms: e.at.0,
+        what: e.what.to_string().as_str().into(),
+        node: e.node.to_string(),
+        by: e.by.to_string(),
+        ltime: e.id.ltime,
     };
     Ok(Json(all.iter().map(entry).collect()))
 }

@@ -2,11 +2,11 @@
 
 use super::Feature;
 use crate::agent::Agent;
-use crate::api::OPENAPI;
 use crate::metrics::Exposition;
 use axum::http::header;
 use axum::response::IntoResponse;
 use axum::routing;
+use bruit_api::OPENAPI;
 use bruit_http::{Problem, Routes};
 use std::sync::Arc;
 

@@ -12,10 +12,9 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing;
 use bruit::kv::{Stage, Status};
-use bruit_http::{JsonResult, Problem, Query, Routes};
+use bruit_api::kv::{self as api, Merged, ReplicaStatus};
+use bruit_http::{JsonResult, Problem, Routes};
 use bruit_observer::Names;
-use serde::Deserialize;
-use serde_json::json;
 use std::sync::Arc;
 
 pub(super) fn routes() -> Routes<Arc<Agent>> {
@@ -32,13 +31,8 @@ pub(super) fn routes() -> Routes<Arc<Agent>> {
     ]
 }
 
-/// The query of a route that has no parameters.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct NoQuery {}
-
 /// Returns the replica's sync state and size, and the other members that hold the database.
-async fn status(State(agent): State<Arc<Agent>>, _: Query<NoQuery>) -> JsonResult {
+async fn status(State(agent): State<Arc<Agent>>) -> JsonResult<ReplicaStatus> {
     let (status, names) = (agent.node.kv().status().await?, Names::of(&agent.node).await?);
     let named = |peers: &[bruit::PeerId]| {
         let mut names: Vec<String> = peers.iter().map(|peer| names.name(*peer)).collect();
@@ -46,34 +40,34 @@ async fn status(State(agent): State<Arc<Agent>>, _: Query<NoQuery>) -> JsonResul
         names
     };
     let stage = match status.stage {
-        Stage::Looking => "looking",
-        Stage::Filling(_) => "filling",
-        Stage::Whole => "whole",
+        Stage::Looking => api::Stage::Discovering,
+        Stage::Filling(_) => api::Stage::Incomplete,
+        Stage::Whole => api::Stage::Readable,
     };
     let sync = agent.node.kv().sync_status().await?;
-    Ok(Json(json!({
-        "state": sync.state.name(),
-        "ready": sync.ready,
-        "reason": super::health::sync_problem(&sync),
-        "progress": sync.progress.map(|permille| f64::from(permille) / 1000.0),
-        "lag": sync.lag,
-        "last_comparison_ms": sync.last_comparison.map(|ago| ago.as_millis() as u64),
-        "stage": stage,
-        "id": format!("{:016x}", status.id),
-        "sum": format!("{:016x}", status.sum),
-        "keys": status.keys,
-        "deleted": status.deleted,
-        "bytes": status.bytes,
-        "max": status.max,
-        "unsaved": status.unsaved,
-        "failing": status.failing,
-        "members": named(&status.with),
-        "apart": named(&status.apart),
-    })))
+    Ok(Json(ReplicaStatus {
+        state: sync.state.name().into(),
+        ready: sync.ready,
+        reason: super::health::sync_problem(&sync),
+        progress: sync.progress.map(|permille| f64::from(permille) / 1000.0),
+        lag: sync.lag,
+        last_comparison_ms: sync.last_comparison.map(|ago| ago.as_millis() as u64),
+        stage,
+        id: format!("{:016x}", status.id),
+        sum: format!("{:016x}", status.sum),
+        keys: status.keys,
+        deleted: status.deleted,
+        bytes: status.bytes,
+        max: status.max,
+        unsaved: status.unsaved,
+        failing: status.failing,
+        members: named(&status.with),
+        apart: named(&status.apart),
+    }))
 }
 
 /// Merges this database with the independently created databases of other members, or accepts an incomplete copy as complete.
-async fn merge(State(agent): State<Arc<Agent>>, _: Query<NoQuery>) -> JsonResult {
+async fn merge(State(agent): State<Arc<Agent>>) -> JsonResult<Merged> {
     let Status { apart, stage, with, .. } = agent.node.kv().status().await?;
     if apart.is_empty() && stage == Stage::Whole {
         let why = "no member has an independently created database to merge with: join the other cluster first";
@@ -86,5 +80,5 @@ async fn merge(State(agent): State<Arc<Agent>>, _: Query<NoQuery>) -> JsonResult
     agent.node.kv().merge().await?;
     let names = Names::of(&agent.node).await?;
     let with: Vec<String> = apart.iter().filter(|_| stage == Stage::Whole).map(|peer| names.name(*peer)).collect();
-    Ok(Json(json!({ "with": with })))
+    Ok(Json(Merged { with }))
 }

@@ -18,8 +18,7 @@ pub(super) const FEATURE: Feature = Feature {
 };
 
 async fn metrics(page: &mut Exposition, agent: &Agent) -> Result<(), Problem> {
-    let members = census(&agent.node.members().await?);
-    let by_state = members.iter().map(|(state, n)| (format!("state=\"{state}\""), *n));
+    let by_state = census(&agent.node.members().await?).by_status().map(|(state, n)| (format!("state=\"{state}\""), n));
     page.family("members", "gauge", "Known members by status, including the local node.", by_state);
     page.counters(
         "member_transitions_total",

@@ -8,10 +8,10 @@ use axum::http::StatusCode;
 use axum::routing;
 use axum::{Extension, Json};
 use bruit::{CallError, Node, Status};
+use bruit_api::membership::{ForceLeave, ForcedLeave, Join, Joined, Leave, Left, Member, MemberStatus, MembersQuery};
+use bruit_api::observer::AtQuery;
 use bruit_http::{Body, Caller, JsonResult, NOT_SAFE, Path, Problem, Query, Routes, body_json};
 use bruit_observer::status;
-use serde::Deserialize;
-use serde_json::{Value, json};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -31,38 +31,26 @@ pub(super) fn routes() -> Routes<Arc<Agent>> {
     ]
 }
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct MembersQuery {
-    status: Option<String>,
-}
-
 /// Lists the members, sorted by name so that responses can be compared.
-async fn members(State(agent): State<Arc<Agent>>, Query(query): Query<MembersQuery>) -> JsonResult {
+async fn members(State(agent): State<Arc<Agent>>, Query(query): Query<MembersQuery>) -> JsonResult<Vec<Member>> {
     let mut members = agent.node.members().await?;
     if let Some(wanted) = &query.status {
-        if !["alive", "suspect", "dead", "left"].contains(&wanted.as_str()) {
+        if matches!(wanted, MemberStatus::Other(_)) {
             return Err(Problem::bad_request("`status` must be one of alive, suspect, dead, left"));
         }
-        members.retain(|m| status(m.status) == wanted);
+        members.retain(|m| status(m.status) == *wanted);
     }
     members.sort_by(|a, b| a.record.name().cmp(b.record.name()));
     let now = agent.node.now();
-    Ok(Json(Value::Array(members.iter().map(|m| bruit_observer::member(m, now)).collect())))
+    Ok(Json(members.iter().map(|m| bruit_observer::member(m, now)).collect()))
 }
 
-async fn member(State(agent): State<Arc<Agent>>, Path(name): Path<String>) -> JsonResult {
+async fn member(State(agent): State<Arc<Agent>>, Path(name): Path<String>) -> JsonResult<Member> {
     let found = agent.node.member(&name).await?.ok_or_else(|| Problem::unknown_member(&name))?;
     Ok(Json(bruit_observer::member(&found, agent.node.now())))
 }
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Join {
-    addresses: Vec<String>,
-}
-
-async fn join(State(agent): State<Arc<Agent>>, Extension(caller): Extension<Caller>, body: Body) -> JsonResult {
+async fn join(State(agent): State<Arc<Agent>>, Extension(caller): Extension<Caller>, body: Body) -> JsonResult<Joined> {
     let Join { addresses } = body_json(&body)?;
     if addresses.is_empty() || addresses.len() > MAX_SEEDS {
         return Err(Problem::bad_request(format!("`addresses` must contain 1 to {MAX_SEEDS} addresses")));
@@ -71,27 +59,16 @@ async fn join(State(agent): State<Arc<Agent>>, Extension(caller): Extension<Call
     let seeds = seeds.map_err(|invalid| Problem::bad_request(invalid.to_string()))?;
     agent.node.on_behalf_of(caller.identity()).join(&seeds).await?;
     let live = agent.node.members().await?.iter().filter(|m| m.is_live()).count();
-    Ok(Json(json!({ "joined": true, "live": live })))
-}
-
-#[derive(Default, Deserialize)]
-struct Leave {
-    #[serde(default)]
-    force: bool,
-}
-
-#[derive(Deserialize)]
-struct LeaveQuery {
-    at: Option<String>,
+    Ok(Json(Joined { joined: true, live }))
 }
 
 /// Leaves the cluster, then responds. An agent that cannot hand its data over keeps running, unless the leave is forced.
 async fn leave(
     State(agent): State<Arc<Agent>>,
     Extension(caller): Extension<Caller>,
-    Query(LeaveQuery { at }): Query<LeaveQuery>,
+    Query(AtQuery { at }): Query<AtQuery>,
     body: Body,
-) -> JsonResult {
+) -> JsonResult<Left> {
     if let Some(name) = at.filter(|name| name != agent.node.name()) {
         let detail = format!("this agent is {:?}, not {name:?}: send the request to that agent", agent.node.name());
         return Err(Problem::new(StatusCode::NOT_FOUND, "unknown-node", detail));
@@ -115,17 +92,7 @@ async fn leave(
     }
     let mut phase = agent.phase.subscribe();
     let _ = phase.wait_for(|phase| *phase == Phase::Gone).await;
-    Ok(Json(json!({ "left": true })))
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct ForceLeave {
-    name: String,
-    #[serde(default)]
-    prune: bool,
-    #[serde(default)]
-    force: bool,
+    Ok(Json(Left { left: true }))
 }
 
 /// The timeout of each ping that checks whether the target of a force-leave is still alive.
@@ -149,7 +116,11 @@ async fn responds_to_ping(node: &Node, name: &str) -> Result<bool, Problem> {
     Ok(false)
 }
 
-async fn force_leave(State(agent): State<Arc<Agent>>, Extension(caller): Extension<Caller>, body: Body) -> JsonResult {
+async fn force_leave(
+    State(agent): State<Arc<Agent>>,
+    Extension(caller): Extension<Caller>,
+    body: Body,
+) -> JsonResult<ForcedLeave> {
     let ForceLeave { name, prune, force } = body_json(&body)?;
     if !force && name != agent.node.name() && responds_to_ping(&agent.node, &name).await? {
         let remedy =
@@ -157,5 +128,5 @@ async fn force_leave(State(agent): State<Arc<Agent>>, Extension(caller): Extensi
         return Err(Problem::new(StatusCode::CONFLICT, "answers", format!("{name} is alive and responds to pings: {remedy}")));
     }
     agent.node.on_behalf_of(caller.identity()).force_leave(&name, prune).await?;
-    Ok(Json(json!({ "name": name, "pruned": prune })))
+    Ok(Json(ForcedLeave { name, pruned: prune }))
 }

@@ -9,11 +9,9 @@ use axum::extract::State;
 use axum::http::header;
 use axum::response::IntoResponse;
 use axum::routing;
+use bruit_api::process::{self as api, Info, LogFilter, NewLogFilter, Reloaded};
 use bruit_http::{Body, JsonResult, Problem, Routes, body_json};
 use bruit_observer::{census, unix_ms};
-use serde::Deserialize;
-use serde_json::json;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use tracing::info;
 
@@ -28,37 +26,37 @@ pub(super) fn routes() -> Routes<Arc<Agent>> {
     ]
 }
 
-async fn info(State(agent): State<Arc<Agent>>) -> JsonResult {
+async fn info(State(agent): State<Arc<Agent>>) -> JsonResult<Info> {
     let (node, settings) = (&agent.node, agent.settings());
     let members = node.members().await?;
     let tags = node.tags().await?;
-    Ok(Json(json!({
-        "name": node.name(),
-        "version": env!("CARGO_PKG_VERSION"),
-        "pid": std::process::id(),
-        "phase": if *agent.phase.borrow() == Phase::Running { "running" } else { "leaving" },
-        "bound": node.local_addr(),
-        "advertised": members[0].record.addresses(),
-        "http": agent.http,
-        "membership": word(&MEMBERSHIPS, &settings.membership),
-        "profile": word(&PROFILES, &settings.profile),
-        "label": settings.label,
-        "encrypt": word(&ENCRYPT_MODES, &settings.encrypt_mode()),
-        "data_dir": settings.data_dir,
-        "started_ms": unix_ms(agent.started_at),
-        "uptime_ms": agent.started.elapsed().as_millis() as u64,
-        "tags": tags.iter().collect::<BTreeMap<_, _>>(),
-        "members": census(&members),
-    })))
+    Ok(Json(Info {
+        name: node.name().into(),
+        version: env!("CARGO_PKG_VERSION").into(),
+        pid: std::process::id(),
+        phase: if *agent.phase.borrow() == Phase::Running { api::Phase::Running } else { api::Phase::Leaving },
+        bound: node.local_addr().to_string(),
+        advertised: bruit_observer::addresses(&members[0].record),
+        http: agent.http.map(|at| at.to_string()),
+        membership: word(&MEMBERSHIPS, &settings.membership).into(),
+        profile: word(&PROFILES, &settings.profile).into(),
+        encrypt: word(&ENCRYPT_MODES, &settings.encrypt_mode()).into(),
+        label: settings.label,
+        data_dir: settings.data_dir.map(|dir| dir.display().to_string()),
+        started_ms: unix_ms(agent.started_at),
+        uptime_ms: agent.started.elapsed().as_millis() as u64,
+        tags: bruit_observer::tags(&tags),
+        members: census(&members),
+    }))
 }
 
 /// Returns the settings that are currently in effect, each with its origin.
-async fn config(State(agent): State<Arc<Agent>>) -> JsonResult {
+async fn config(State(agent): State<Arc<Agent>>) -> JsonResult<serde_json::Value> {
     Ok(Json(listing::to_json(&agent.loaded(), true)))
 }
 
-async fn log(State(agent): State<Arc<Agent>>) -> JsonResult {
-    Ok(Json(json!({ "filter": agent.log.filter() })))
+async fn log(State(agent): State<Arc<Agent>>) -> JsonResult<LogFilter> {
+    Ok(Json(LogFilter { filter: agent.log.filter() }))
 }
 
 async fn metrics(State(agent): State<Arc<Agent>>) -> Result<impl IntoResponse, Problem> {
@@ -66,25 +64,19 @@ async fn metrics(State(agent): State<Arc<Agent>>) -> Result<impl IntoResponse, P
     Ok(([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text))
 }
 
-async fn reload(State(agent): State<Arc<Agent>>) -> JsonResult {
+async fn reload(State(agent): State<Arc<Agent>>) -> JsonResult<Reloaded> {
     match crate::reload::reload(&agent).await {
-        Ok(outcome) => Ok(Json(json!(outcome))),
+        Ok(outcome) => Ok(Json(outcome)),
         Err(Refused::Settings(faults)) => Err(Problem::bad_settings(faults.to_string(), listing::faults(&faults))),
         Err(Refused::Node(error)) => Err(error.into()),
     }
 }
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Filter {
-    filter: String,
-}
-
 /// Changes the log filter until the `log` setting changes or the agent restarts.
-async fn set_log(State(agent): State<Arc<Agent>>, body: Body) -> JsonResult {
-    let Filter { filter } = body_json(&body)?;
+async fn set_log(State(agent): State<Arc<Agent>>, body: Body) -> JsonResult<LogFilter> {
+    let NewLogFilter { filter } = body_json(&body)?;
     let filter = log_filter(&filter).map_err(|invalid| Problem::bad_request(invalid.to_string()))?;
     agent.log.set(filter.clone());
     info!(target: "bruit::agent::api::change", filter = filter.text, "log filter changed");
-    Ok(Json(json!({ "filter": agent.log.filter() })))
+    Ok(Json(LogFilter { filter: agent.log.filter() }))
 }

@@ -1,6 +1,5 @@
 //! `/v1/phi`: the phi accrual failure detector's view of each remote node, alongside its SWIM status.
 
-use super::routes::NodeQuery;
 use super::settings::DETECTORS;
 use crate::agent::Agent;
 use crate::settings::word;
@@ -8,15 +7,15 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use bruit::{Detector, Disagreement, HeartbeatStats, PeerId, Status};
+use bruit_api::state::{self as api, Liveness, NodePhi, NodeQuery, PhiReport};
 use bruit_http::{JsonResult, Problem, Query};
 use bruit_observer::{Names, rounded, unix_ms};
-use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::SystemTime;
 
 /// Returns the phi of each remote node, sorted by name, and the recent disagreements between phi and SWIM.
-pub(super) async fn phi(State(agent): State<Arc<Agent>>, Query(query): Query<NodeQuery>) -> JsonResult {
+pub(super) async fn phi(State(agent): State<Arc<Agent>>, Query(query): Query<NodeQuery>) -> JsonResult<PhiReport> {
     let (node, only) = (&agent.node, query.node);
     let settings = agent.settings().state;
     if settings.detector == Detector::Swim {
@@ -27,54 +26,52 @@ pub(super) async fn phi(State(agent): State<Arc<Agent>>, Query(query): Query<Nod
     let names = Names::of(node).await?;
     let status: BTreeMap<PeerId, Status> = node.members().await?.iter().map(|m| (m.id(), m.status)).collect();
     let pulses = node.state().phi().await?;
-    let mut nodes: Vec<Value> =
-        pulses.iter().map(|(id, pulse)| phi_json(&names.name(*id), *pulse, status.get(id).copied())).collect();
+    let mut nodes: Vec<_> = pulses.iter().map(|(id, pulse)| node_phi(names.name(*id), *pulse, status.get(id).copied())).collect();
     if let Some(only) = &only {
-        nodes.retain(|entry| entry["node"] == *only);
+        nodes.retain(|entry| entry.node == *only);
         if nodes.is_empty() {
             return Err(Problem::unknown_member(only));
         }
     }
-    nodes.sort_by(|a, b| a["node"].as_str().cmp(&b["node"].as_str()));
+    nodes.sort_by(|a, b| a.node.cmp(&b.node));
     let disagreements = node.state().disagreements().await?;
-    let disagreements: Vec<Value> = disagreements
+    let disagreements: Vec<_> = disagreements
         .iter()
         .map(|d| (names.name(d.node), d))
         .filter(|(name, _)| only.as_ref().is_none_or(|only| only == name))
-        .map(|(name, d)| disagreement_json(&agent, &name, d))
+        .map(|(name, d)| disagreement(&agent, name, d))
         .collect();
-    Ok(Json(json!({
-        "detector": word(&DETECTORS, &settings.detector),
-        "threshold": settings.threshold,
-        "nodes": nodes,
-        "disagreements": disagreements,
-    })))
+    Ok(Json(PhiReport {
+        detector: word(&DETECTORS, &settings.detector).into(),
+        threshold: settings.threshold,
+        nodes,
+        disagreements,
+    }))
 }
 
-fn phi_json(name: &str, pulse: Option<HeartbeatStats>, status: Option<Status>) -> Value {
-    let millis = |f: fn(&HeartbeatStats) -> bruit::proto::Duration| pulse.as_ref().map(|pulse| f(pulse).as_millis() as u64);
-    json!({
-        "node": name,
-        "phi": pulse.map(|pulse| rounded(pulse.phi)),
-        "mean_ms": millis(|pulse| pulse.mean),
-        "samples": pulse.map_or(0, |pulse| pulse.samples),
-        "last_ms": millis(|pulse| pulse.silence),
-        "by_phi": pulse.map(|pulse| liveness(pulse.alive)),
-        "by_swim": status.map(bruit_observer::status),
-    })
+fn node_phi(node: String, pulse: Option<HeartbeatStats>, status: Option<Status>) -> NodePhi {
+    NodePhi {
+        node,
+        phi: pulse.map(|pulse| rounded(pulse.phi)),
+        mean_ms: pulse.map(|pulse| pulse.mean.as_millis() as u64),
+        samples: pulse.map_or(0, |pulse| pulse.samples),
+        last_ms: pulse.map(|pulse| pulse.silence.as_millis() as u64),
+        by_phi: pulse.map(|pulse| liveness(pulse.alive)),
+        by_swim: status.map(bruit_observer::status),
+    }
 }
 
-fn disagreement_json(agent: &Agent, name: &str, d: &Disagreement) -> Value {
+fn disagreement(agent: &Agent, node: String, d: &Disagreement) -> api::Disagreement {
     let ago = agent.node.now().since(d.at);
-    json!({
-        "node": name,
-        "at_ms": unix_ms(SystemTime::now()).saturating_sub(ago.as_millis() as u64),
-        "by_swim": liveness(d.alive),
-        "by_phi": liveness(!d.alive),
-        "phi": rounded(d.phi),
-    })
+    api::Disagreement {
+        node,
+        at_ms: unix_ms(SystemTime::now()).saturating_sub(ago.as_millis() as u64),
+        by_swim: liveness(d.alive),
+        by_phi: liveness(!d.alive),
+        phi: rounded(d.phi),
+    }
 }
 
-fn liveness(alive: bool) -> &'static str {
-    if alive { "alive" } else { "unreachable" }
+fn liveness(alive: bool) -> Liveness {
+    if alive { Liveness::Alive } else { Liveness::Unreachable }
 }

@@ -6,12 +6,10 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing;
-use bruit::{Endpoint, Key, PeerId, SharedValue};
+use bruit::{Endpoint, Key, PeerId};
+use bruit_api::state::{self as api, KeyQuery, Namespace, NodeQuery, Reset, StateValue};
 use bruit_http::{Body, JsonResult, Path, Problem, Query, Routes, body_json};
 use bruit_observer::Names;
-use serde::Deserialize;
-use serde_json::{Value, json};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub(super) fn routes() -> Routes<Arc<Agent>> {
@@ -25,49 +23,37 @@ pub(super) fn routes() -> Routes<Arc<Agent>> {
     ]
 }
 
-/// A query that selects one node by name.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct NodeQuery {
-    pub(super) node: Option<String>,
-}
-
 /// Lists the endpoint state of each node, sorted by name. A shared key is listed under the node that wrote its latest value.
-async fn all(State(agent): State<Arc<Agent>>, Query(query): Query<NodeQuery>) -> JsonResult {
+async fn all(State(agent): State<Arc<Agent>>, Query(query): Query<NodeQuery>) -> JsonResult<Vec<api::Endpoint>> {
     let (node, only) = (&agent.node, query.node);
     let names = Names::with_history(node).await?;
     let (nodes, shared) = (node.state().nodes().await?, node.state().shared().await?);
     let alive = node.state().alive().await?;
-    let row = |id: &PeerId, endpoint: &Endpoint| {
-        let name = names.name(*id);
-        let mut entry = endpoint_json(&name, *id, endpoint, &shared);
-        entry["alive"] = alive.contains(id).into();
-        (name, entry)
+    let row = |(id, endpoint): (&PeerId, &Endpoint)| {
+        let node = names.name(*id);
+        let is_listed = |key: &Key| !key.is_shared() || shared.get(key).is_some_and(|latest| latest.writer == *id);
+        let values = endpoint.values().filter(|x| is_listed(x.0));
+        api::Endpoint {
+            alive: alive.contains(id),
+            generation: endpoint.heart_beat.generation,
+            version: endpoint.max_version(),
+            values: values.map(|(key, value)| bruit_observer::state_value(&node, key, value)).collect(),
+            node,
+        }
     };
-    let mut listed: Vec<(String, Value)> = nodes.iter().map(|(id, endpoint)| row(id, endpoint)).collect();
+    let mut listed: Vec<_> = nodes.iter().map(row).collect();
     if let Some(only) = only {
-        listed.retain(|x| x.0 == only);
+        listed.retain(|x| x.node == only);
         if listed.is_empty() {
             return Err(Problem::unknown_member(&only));
         }
     }
-    listed.sort_by(|a, b| a.0.cmp(&b.0));
-    Ok(Json(listed.into_iter().map(|x| x.1).collect()))
-}
-
-fn endpoint_json(name: &str, id: PeerId, endpoint: &Endpoint, shared: &BTreeMap<Key, SharedValue>) -> Value {
-    let is_listed = |key: &Key| !key.is_shared() || shared.get(key).is_some_and(|latest| latest.writer == id);
-    let values = endpoint.values().filter(|x| is_listed(x.0));
-    json!({
-        "node": name,
-        "generation": endpoint.heart_beat.generation,
-        "version": endpoint.max_version(),
-        "values": values.map(|(key, value)| bruit_observer::state_value(name, key, value)).collect::<Vec<_>>(),
-    })
+    listed.sort_by(|a, b| a.node.cmp(&b.node));
+    Ok(Json(listed))
 }
 
 /// Returns the value of a per-node key. The node defaults to the local node.
-async fn get(State(agent): State<Arc<Agent>>, Path(key): Path<String>, Query(query): Query<NodeQuery>) -> JsonResult {
+async fn get(State(agent): State<Arc<Agent>>, Path(key): Path<String>, Query(query): Query<KeyQuery>) -> JsonResult<StateValue> {
     let node = query.node.unwrap_or_else(|| agent.node.name().to_owned());
     let key = Key::own(&key);
     if agent.node.state().endpoint(&node).await?.is_none() {
@@ -79,7 +65,7 @@ async fn get(State(agent): State<Arc<Agent>>, Path(key): Path<String>, Query(que
 }
 
 /// Returns the latest value of a shared key, and the node that wrote it.
-async fn get_in(State(agent): State<Arc<Agent>>, Path((namespace, key)): Path<(String, String)>) -> JsonResult {
+async fn get_in(State(agent): State<Arc<Agent>>, Path((namespace, key)): Path<(String, String)>) -> JsonResult<StateValue> {
     let key = Key::shared(&namespace, &key);
     let not_found = || Problem::new(StatusCode::NOT_FOUND, "unknown-key", format!("shared key \"{key}\" not found"));
     let found = agent.node.state().get_in(&namespace, &key.name).await?.ok_or_else(not_found)?;
@@ -88,7 +74,7 @@ async fn get_in(State(agent): State<Arc<Agent>>, Path((namespace, key)): Path<(S
 }
 
 /// Returns the local number of keys in a namespace, and the number of writers whose values a rebuild has yet to fetch.
-async fn namespace(State(agent): State<Arc<Agent>>, Path(namespace): Path<String>) -> JsonResult {
+async fn namespace(State(agent): State<Arc<Agent>>, Path(namespace): Path<String>) -> JsonResult<Namespace> {
     let state = agent.node.state();
     let left = state.rebuilding().await?;
     let keys = state.shared().await?.keys().filter(|key| *key.namespace == *namespace).count();
@@ -96,21 +82,15 @@ async fn namespace(State(agent): State<Arc<Agent>>, Path(namespace): Path<String
         let why = format!("namespace {namespace:?} not found");
         return Err(Problem::new(StatusCode::NOT_FOUND, "unknown-namespace", why));
     }
-    Ok(Json(json!({ "namespace": namespace, "keys": keys, "left": left })))
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Reset {
-    from_peers: bool,
+    Ok(Json(Namespace { namespace, keys, left }))
 }
 
 /// Starts rebuilding a namespace: discards the values that other nodes wrote and fetches them again. A GET reports the progress.
-async fn reset(State(agent): State<Arc<Agent>>, Path(namespace): Path<String>, body: Body) -> JsonResult {
+async fn reset(State(agent): State<Arc<Agent>>, Path(namespace): Path<String>, body: Body) -> JsonResult<Namespace> {
     let Reset { from_peers: true } = body_json(&body)? else {
         return Err(Problem::bad_request("`from_peers` must be true: a namespace can only be rebuilt from peers"));
     };
     let keys = agent.node.state().shared().await?.keys().filter(|key| *key.namespace == *namespace).count();
     let left = agent.node.state().reset(&namespace).await?;
-    Ok(Json(json!({ "namespace": namespace, "keys": keys, "left": left })))
+    Ok(Json(Namespace { namespace, keys, left }))
 }

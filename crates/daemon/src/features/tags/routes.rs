@@ -5,8 +5,8 @@ use crate::agent::Agent;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::{Json, routing};
+use bruit_api::tags::{TagPatch, Tags};
 use bruit_http::{Body, JsonResult, Problem, Routes, body_json};
-use serde_json::json;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -15,20 +15,20 @@ pub(super) fn routes() -> Routes<Arc<Agent>> {
 }
 
 /// Replaces all tags.
-async fn set_tags(State(agent): State<Arc<Agent>>, body: Body) -> JsonResult {
-    let tags: BTreeMap<String, String> = body_json(&body)?;
+async fn set_tags(State(agent): State<Arc<Agent>>, body: Body) -> JsonResult<Tags> {
+    let Tags(tags) = body_json(&body)?;
     tags_answer(agent.tags.replace(tags).await)
 }
 
 /// Applies a JSON merge patch (RFC 7396) to the tags: a string sets a tag, null removes it, and other tags are unchanged.
-async fn merge_tags(State(agent): State<Arc<Agent>>, body: Body) -> JsonResult {
-    let patch: BTreeMap<String, Option<String>> = body_json(&body)?;
+async fn merge_tags(State(agent): State<Arc<Agent>>, body: Body) -> JsonResult<Tags> {
+    let patch: TagPatch = body_json(&body)?;
     tags_answer(agent.tags.patch(patch).await)
 }
 
-fn tags_answer(outcome: Result<BTreeMap<String, String>, TagError>) -> JsonResult {
+fn tags_answer(outcome: Result<BTreeMap<String, String>, TagError>) -> JsonResult<Tags> {
     match outcome {
-        Ok(tags) => Ok(Json(json!(tags))),
+        Ok(tags) => Ok(Json(Tags(tags))),
         Err(TagError::Refused(error)) => Err(error.into()),
         Err(TagError::NotSaved(error)) => {
             let detail = format!(

@@ -6,7 +6,7 @@
 use super::scanner::{Container, FORMATS};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use bruit_daemon::kv::Change;
+use bruit_api::kv::Change;
 use bruit_http::abridge;
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};

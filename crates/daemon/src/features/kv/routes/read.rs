@@ -2,53 +2,42 @@
 
 use super::conditions::{Conditions, etag};
 use crate::agent::Agent;
-use crate::features::kv::change::value_json;
 use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use bruit::CallError;
 use bruit::kv::{Entry, MAX_VALUE, PAGE, Refused};
+use bruit_api::bytes;
+use bruit_api::kv::{self as api, GetQuery, ListQuery, Page};
 use bruit_http::{JsonResult, Path, Problem, Query};
 use bruit_observer::Names;
-use serde::Deserialize;
-use serde_json::{Value, json};
 use std::sync::Arc;
 
-/// Converts an entry to JSON, truncating its value to `cut` bytes.
-pub(super) fn entry_json(entry: &Entry, cut: usize, names: &Names) -> Value {
-    let mut fields = value_json(&entry.value, cut);
-    let metadata = json!({
-        "key": entry.key,
-        "size": entry.value.len(),
-        "version": entry.version.to_string(),
-        "by": names.name(entry.version.by),
-        "at_ms": entry.version.at.wall().0,
-        "left_ms": entry.left.map(|left| left.as_millis() as u64),
-        "via": entry.via.map(|peer| names.name(peer)),
-    });
-    bruit_observer::merge(&mut fields, metadata);
-    fields
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct ListQuery {
-    #[serde(default)]
-    prefix: String,
-    after: Option<String>,
-    limit: Option<usize>,
-    cut: Option<usize>,
+/// Converts an entry for a response, truncating its value to `cut` bytes.
+pub(super) fn describe(entry: &Entry, cut: usize, names: &Names) -> api::Entry {
+    let (value, value_base64) = bytes::encode(&entry.value, cut);
+    api::Entry {
+        value,
+        value_base64,
+        key: entry.key.clone(),
+        size: entry.value.len(),
+        version: entry.version.to_string(),
+        by: names.name(entry.version.by),
+        at_ms: entry.version.at.wall().0,
+        left_ms: entry.left.map(|left| left.as_millis() as u64),
+        via: entry.via.map(|peer| names.name(peer)),
+    }
 }
 
 /// Returns one page of keys in byte order, and the key after which the next page begins.
-pub(super) async fn list(State(agent): State<Arc<Agent>>, Query(query): Query<ListQuery>) -> JsonResult {
+pub(super) async fn list(State(agent): State<Arc<Agent>>, Query(query): Query<ListQuery>) -> JsonResult<Page> {
     let ListQuery { prefix, after, limit, cut } = query;
     let entries = agent.node.kv().list(&prefix, after.as_deref(), page_size(limit.unwrap_or(PAGE))?).await?;
     let names = Names::with_history(&agent.node).await?;
-    let keys: Vec<Value> = entries.iter().map(|entry| entry_json(entry, cut.unwrap_or(MAX_VALUE), &names)).collect();
-    let next = entries.last().map(|last| &last.key);
-    Ok(Json(json!({ "keys": keys, "next": next })))
+    let keys = entries.iter().map(|entry| describe(entry, cut.unwrap_or(MAX_VALUE), &names)).collect();
+    let next = entries.last().map(|last| last.key.clone());
+    Ok(Json(Page { keys, next }))
 }
 
 /// Checks a `limit` parameter.
@@ -58,12 +47,6 @@ pub(super) fn page_size(limit: usize) -> Result<usize, Problem> {
     } else {
         Err(Problem::bad_request(format!("`limit` is {limit}: give 1 to {PAGE}")))
     }
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct GetQuery {
-    trace: Option<String>,
 }
 
 /// Returns the raw value of a key, or with `?trace` the entry and its metadata as JSON.
@@ -79,7 +62,7 @@ pub(super) async fn get(
         return Ok((StatusCode::NOT_MODIFIED, [etag(entry.version)]).into_response());
     }
     if trace.is_some() {
-        return Ok(Json(entry_json(&entry, MAX_VALUE, &Names::with_history(&agent.node).await?)).into_response());
+        return Ok(Json(describe(&entry, MAX_VALUE, &Names::with_history(&agent.node).await?)).into_response());
     }
     // A browser must not render a stored value as a page of this agent.
     let opaque = [(header::CONTENT_TYPE, "application/octet-stream"), (header::X_CONTENT_TYPE_OPTIONS, "nosniff")];

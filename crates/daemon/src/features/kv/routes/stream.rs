@@ -1,27 +1,17 @@
 //! Changes of the database as server-sent events. An event's id is the cursor from which a client resumes.
 
-use super::read::entry_json;
+use super::read::describe;
 use crate::agent::Agent;
 use axum::extract::State;
 use axum::http::HeaderMap;
 use axum::response::sse::{Event, KeepAlive, Sse};
 use bruit::kv::{Cursor, MAX_VALUE, Watch, WatchEvent};
+use bruit_api::kv::{self as api, WatchKind, WatchQuery};
 use bruit_http::{Problem, Query};
 use bruit_observer::{Names, StreamPermit};
 use futures_util::{Stream, StreamExt, stream};
-use serde::Deserialize;
-use serde_json::{Value, json};
 use std::convert::Infallible;
 use std::sync::Arc;
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct WatchQuery {
-    #[serde(default)]
-    prefix: String,
-    from: Option<String>,
-    cut: Option<usize>,
-}
 
 /// The state of one open stream.
 struct Reader {
@@ -58,12 +48,11 @@ impl Reader {
     async fn next(&mut self) -> Option<Event> {
         let change = self.watch.next().await?;
         let cursor = self.watch.cursor().to_string();
-        let (kind, mut data) = self.describe(change).await?;
-        bruit_observer::merge(&mut data, json!({ "kind": kind, "place": cursor }));
-        Some(Event::default().id(cursor).event(kind).data(data.to_string()))
+        let data = api::WatchEvent { place: cursor, ..self.describe(change).await? };
+        Event::default().id(&data.place).event(data.kind.as_str()).json_data(&data).ok()
     }
 
-    async fn describe(&mut self, change: WatchEvent) -> Option<(&'static str, Value)> {
+    async fn describe(&mut self, change: WatchEvent) -> Option<api::WatchEvent> {
         let peers = match &change {
             WatchEvent::Put(entry) => [Some(entry.version.by), entry.via],
             WatchEvent::Gone { version, .. } => [Some(version.by), None],
@@ -72,13 +61,17 @@ impl Reader {
         for peer in peers.into_iter().flatten() {
             self.names.resolve(&self.agent.node, peer).await.ok()?;
         }
+        let bare = |kind| api::WatchEvent { kind, ..Default::default() };
         Some(match change {
-            WatchEvent::Put(entry) => ("put", entry_json(&entry, self.cut, &self.names)),
-            WatchEvent::Gone { key, version } => {
-                ("gone", json!({ "key": key, "version": version.to_string(), "by": self.names.name(version.by) }))
-            }
-            WatchEvent::Gap => ("gap", json!({})),
-            WatchEvent::Caught => ("caught", json!({})),
+            WatchEvent::Put(entry) => api::WatchEvent::put(describe(&entry, self.cut, &self.names)),
+            WatchEvent::Gone { key, version } => api::WatchEvent {
+                key: Some(key),
+                version: Some(version.to_string()),
+                by: Some(self.names.name(version.by)),
+                ..bare(WatchKind::Gone)
+            },
+            WatchEvent::Gap => bare(WatchKind::Gap),
+            WatchEvent::Caught => bare(WatchKind::CaughtUp),
         })
     }
 }

@@ -4,7 +4,7 @@ use super::body;
 use super::conditions::{Conditions, etag};
 use super::read::page_size;
 use crate::agent::Agent;
-use crate::features::kv::change::{self, Change};
+use crate::features::kv::change;
 use crate::settings::parse_duration;
 use axum::Json;
 use axum::extract::State;
@@ -12,9 +12,8 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bruit::CallError;
 use bruit::kv::{Ack, DeletePrefix, MAX_CHANGES, MAX_VALUE, Refused, Write, Written};
+use bruit_api::kv::{self as api, AckQuery, Batch, DeleteQuery, Deleted, TtlQuery};
 use bruit_http::{Body, JsonResult, Path, Problem, Query, body_bytes};
-use serde::Deserialize;
-use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -47,32 +46,18 @@ async fn submit(agent: &Agent, write: Write, ack: Option<Ack>) -> Result<Written
     agent.node.kv().write(write).await
 }
 
-/// Builds the response to a write from `fields`, the new version, and the number of replicas that stored it.
-fn respond(Written { version, safe }: Written, mut fields: Value) -> Response {
-    bruit_observer::merge(&mut fields, json!({ "version": version.to_string(), "disks": safe.disks, "memories": safe.memories }));
-    ([etag(version)], Json(fields)).into_response()
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct PutQuery {
-    ttl: Option<String>,
-    ack: Option<u32>,
-    wait: Option<String>,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct AckQuery {
-    ack: Option<u32>,
-    wait: Option<String>,
+/// Builds the response to a write of one `key` or of a batch of `changes`.
+fn respond(Written { version, safe }: Written, key: Option<String>, changes: Option<usize>) -> Response {
+    let body = api::Written { key, changes, version: version.to_string(), disks: safe.disks, memories: safe.memories };
+    ([etag(version)], Json(body)).into_response()
 }
 
 /// Sets a key to the request's body.
 pub(super) async fn put(
     State(agent): State<Arc<Agent>>,
     Path(key): Path<String>,
-    Query(query): Query<PutQuery>,
+    Query(TtlQuery { ttl }): Query<TtlQuery>,
+    Query(query): Query<AckQuery>,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Problem> {
@@ -82,11 +67,11 @@ pub(super) async fn put(
     }
     let mut write = Conditions::of_write(&headers)?.attach(Write::new().put(&key, value.to_vec()));
     drop(body);
-    if let Some(ttl) = duration("ttl", query.ttl)? {
+    if let Some(ttl) = duration("ttl", ttl)? {
         write = write.ttl(ttl);
     }
     let ack = ack_of(query.ack, duration("wait", query.wait)?)?;
-    Ok(respond(submit(&agent, write, ack).await?, json!({ "key": key })))
+    Ok(respond(submit(&agent, write, ack).await?, Some(key), None))
 }
 
 /// Deletes one key.
@@ -101,16 +86,8 @@ pub(super) async fn remove(
     match submit(&agent, write, ack).await {
         // A 404 takes precedence over preconditions (RFC 9110 section 13.2.1).
         Err(CallError::Kv(Refused::Changed(key, None))) => Err(CallError::from(Refused::Unknown(key)).into()),
-        outcome => Ok(respond(outcome?, json!({ "key": key }))),
+        outcome => Ok(respond(outcome?, Some(key), None)),
     }
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Batch {
-    changes: Vec<Change>,
-    ack: Option<u32>,
-    wait: Option<String>,
 }
 
 /// Resolves a parameter that may be given in the query, in the body, or identically in both.
@@ -137,30 +114,18 @@ pub(super) async fn write(
     let (write, count) = (change::write(&changes).map_err(Problem::bad_request)?, changes.len());
     // Free the batch before the potentially long wait for other nodes.
     drop(changes);
-    Ok(respond(submit(&agent, write, ack).await?, json!({ "changes": count })))
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct DeleteQuery {
-    #[serde(default)]
-    prefix: String,
-    #[serde(default)]
-    all: bool,
-    after: Option<String>,
-    limit: Option<usize>,
-    ack: Option<u32>,
-    wait: Option<String>,
+    Ok(respond(submit(&agent, write, ack).await?, None, Some(count)))
 }
 
 /// Deletes the keys under a prefix: all of them, or with `limit` one batch. A problem also reports how many were deleted.
 pub(super) async fn remove_prefix(
     State(agent): State<Arc<Agent>>,
     Query(query): Query<DeleteQuery>,
+    Query(AckQuery { ack, wait }): Query<AckQuery>,
     headers: HeaderMap,
-) -> JsonResult {
+) -> JsonResult<Deleted> {
     Conditions::refuse(&headers)?;
-    let DeleteQuery { prefix, all, mut after, limit, ack, wait } = query;
+    let DeleteQuery { prefix, all, mut after, limit } = query;
     let mut batch = match (prefix.is_empty(), all) {
         (false, false) => DeletePrefix::new(prefix),
         (true, true) => DeletePrefix::all(),
@@ -185,7 +150,7 @@ pub(super) async fn remove_prefix(
             }
         }
         if after.is_none() || limit.is_some() {
-            return Ok(Json(json!({ "deleted": deleted, "next": after })));
+            return Ok(Json(Deleted { deleted, next: after }));
         }
         if start.elapsed() + batch_time > DELETE_DEADLINE {
             let detail =
@@ -193,5 +158,5 @@ pub(super) async fn remove_prefix(
             break Problem::new(StatusCode::GATEWAY_TIMEOUT, "timeout", detail);
         }
     };
-    Err(problem.with("deleted", deleted))
+    Err(problem.with_deleted(deleted))
 }

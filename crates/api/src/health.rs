@@ -1,0 +1,82 @@
+//! Health checks and probes.
+
+#[cfg(test)]
+use crate::openapi::Operation;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// The result of all health checks.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct Health {
+    /// Whether all checks pass.
+    pub ok: bool,
+    /// Whether the agent should receive traffic.
+    pub ready: bool,
+    /// Whether each check passes.
+    #[cfg_attr(test, schemars(with = "Checks"))]
+    pub checks: BTreeMap<String, bool>,
+    /// The cause and remedy of each failed check.
+    pub problems: BTreeMap<String, String>,
+    /// The Lifeguard local health score; 0 is healthy.
+    pub local_health: u8,
+    /// The current write error of the data directory, if any.
+    pub disk: Option<String>,
+    /// The problems of the key-value store, if any.
+    pub database: Option<String>,
+}
+
+/// The checks that an agent of this version runs.
+#[cfg(test)]
+#[derive(Serialize, schemars::JsonSchema)]
+#[schemars(inline)]
+struct Checks {
+    /// The agent is not leaving.
+    running: bool,
+    /// The agent has been in contact with a member since it started, or has no seed to join.
+    joined: bool,
+    /// The agent is still in contact with the cluster.
+    connected: bool,
+    /// The local health score is 0.
+    punctual: bool,
+    /// UDP, TCP and the advertised address work.
+    reachable: bool,
+    /// The key-value store uses less than 90 % of its limit.
+    space: bool,
+    /// The data directory can be written.
+    stored: bool,
+    /// No member has an independently created database.
+    united: bool,
+    /// The program at `upstream` accepts connections. Only on agents that forward.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    upstream: Option<bool>,
+    /// The key-value store has a complete copy and has caught up after its start.
+    whole: bool,
+}
+
+/// The query of `/readyz`.
+#[derive(Debug, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct ReadyQuery {
+    /// List the result of each check.
+    pub verbose: Option<String>,
+}
+
+#[cfg(test)]
+pub(crate) fn operations() -> Vec<Operation> {
+    vec![
+        Operation::new("get", "/v1/health").summary("Run the agent's health checks.").json::<Health>("The result of each check."),
+        Operation::new("get", "/livez")
+            .summary("Liveness probe: passes if the node's task is responsive.")
+            .raw("text/plain", "The agent is live."),
+        Operation::new("get", "/readyz")
+            .summary(
+                "Readiness probe: passes if the agent is not leaving, has its key-value data, and either is in contact with \
+                 another member or has no seed that resolves to another node.",
+            )
+            .query::<ReadyQuery>()
+            .raw("text/plain", "The agent is ready."),
+    ]
+}

@@ -1,0 +1,98 @@
+//! Error responses.
+
+use serde::{Deserialize, Serialize};
+
+keywords! {
+    /// The machine-readable cause of an error. The meaning of a code never changes.
+    pub enum ProblemCode {
+        AgainstSchema = "against-schema",
+        Answers = "answers",
+        BadConfig = "bad-config",
+        BadRequest = "bad-request",
+        BrokenOff = "broken-off",
+        Busy = "busy",
+        Changed = "changed",
+        Denied = "denied",
+        DiskFailing = "disk-failing",
+        ForeignPage = "foreign-page",
+        Full = "full",
+        Itself = "itself",
+        Joining = "joining",
+        KnowsAll = "knows-all",
+        Leaving = "leaving",
+        Misdirected = "misdirected",
+        NameTaken = "name-taken",
+        NeedsAllMembers = "needs-all-members",
+        NoExchange = "no-exchange",
+        NoHeartbeats = "no-heartbeats",
+        NoKey = "no-key",
+        NoOwner = "no-owner",
+        NoRing = "no-ring",
+        NoSeedAnswered = "no-seed-answered",
+        NoSuchRoute = "no-such-route",
+        NotReady = "not-ready",
+        NotRunning = "not-running",
+        NotSafe = "not-safe",
+        NotWhole = "not-whole",
+        NothingToMerge = "nothing-to-merge",
+        OutOfBounds = "out-of-bounds",
+        OwnersUnreachable = "owners-unreachable",
+        ReadOnly = "read-only",
+        Rebuilding = "rebuilding",
+        RefusedNumber = "refused-number",
+        ReservedKey = "reserved-key",
+        Silent = "silent",
+        Starting = "starting",
+        Stopped = "stopped",
+        Timeout = "timeout",
+        TooLarge = "too-large",
+        TooManyEvents = "too-many-events",
+        TooManyStreams = "too-many-streams",
+        UnknownEvent = "unknown-event",
+        UnknownKey = "unknown-key",
+        UnknownMember = "unknown-member",
+        UnknownNamespace = "unknown-namespace",
+        UnknownNode = "unknown-node",
+        UnknownNumber = "unknown-number",
+        UnresolvedSeed = "unresolved-seed",
+        WrittenElsewhere = "written-elsewhere",
+        WrongMethod = "wrong-method",
+    }
+}
+
+/// Problem details, as defined by RFC 9457.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Problem"))]
+#[serde(default)]
+pub struct ProblemDetails {
+    /// `urn:bruit:problem:` followed by the code.
+    #[serde(rename = "type")]
+    pub uri: String,
+    /// The code, in words.
+    pub title: String,
+    /// For a delete by prefix: how many keys were deleted before it stopped.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub deleted: Option<usize>,
+    /// The HTTP status.
+    pub status: u16,
+    /// The cause of the error.
+    pub code: ProblemCode,
+    /// A description for humans.
+    pub detail: String,
+    /// For `bad-config`: the individual errors.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub errors: Option<Vec<SettingError>>,
+}
+
+/// An error in the settings.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct SettingError {
+    /// What is wrong.
+    pub detail: String,
+    /// The file and position, variable or flag.
+    pub at: String,
+    /// A suggested remedy.
+    pub help: Option<String>,
+}

@@ -1,0 +1,155 @@
+//! The agent as a whole: its description, settings and log filter.
+
+use crate::encryption::EncryptMode;
+use crate::membership::{MemberCounts, MembershipMode};
+#[cfg(test)]
+use crate::openapi::Operation;
+use crate::tags::Tags;
+use serde::{Deserialize, Serialize};
+
+keywords! {
+    /// The lifecycle phase of an agent.
+    pub enum Phase {
+        Running = "running",
+        Leaving = "leaving",
+    }
+}
+
+keywords! {
+    /// A timing profile for the network.
+    pub enum Profile {
+        Lan = "lan",
+        Wan = "wan",
+        Local = "local",
+    }
+}
+
+/// The identity, addresses and member counts of an agent.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct Info {
+    /// The node's name.
+    pub name: String,
+    /// The agent's version.
+    pub version: String,
+    /// The process id.
+    pub pid: u32,
+    /// Whether the agent is running or leaving.
+    pub phase: Phase,
+    /// The bound gossip address.
+    pub bound: String,
+    /// The TCP address of this API, if it has one.
+    pub http: Option<String>,
+    /// The advertised addresses.
+    pub advertised: Vec<String>,
+    /// The membership mode.
+    pub membership: MembershipMode,
+    /// The timing profile.
+    pub profile: Profile,
+    /// The cluster label.
+    pub label: String,
+    /// The encryption mode.
+    pub encrypt: EncryptMode,
+    /// The directory for persistent state.
+    pub data_dir: Option<String>,
+    /// Unix time in milliseconds.
+    pub started_ms: u64,
+    /// The time since the start, in milliseconds.
+    pub uptime_ms: u64,
+    /// The tags.
+    pub tags: Tags,
+    /// The number of members with each status.
+    pub members: MemberCounts,
+}
+
+/// The settings that a reload changed.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct Reloaded {
+    /// Changed settings that took effect immediately.
+    pub changed: Vec<String>,
+    /// Changed settings that take effect after a restart.
+    pub restart: Vec<String>,
+}
+
+/// The log filter in effect.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Log"))]
+#[serde(default)]
+pub struct LogFilter {
+    /// `error`, `warn`, `info`, `debug`, `trace` or `off`; or per-module levels, such as `info,bruit=debug`.
+    pub filter: String,
+}
+
+/// A request to change the log filter.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct NewLogFilter {
+    /// `error`, `warn`, `info`, `debug`, `trace` or `off`; or per-module levels, such as `info,bruit=debug`.
+    pub filter: String,
+}
+
+/// The settings in effect. The agent builds this object from its settings table, so only the schema is declared here.
+#[cfg(test)]
+#[derive(Serialize, schemars::JsonSchema)]
+struct Config {
+    tags: std::collections::BTreeMap<String, Setting>,
+    events: std::collections::BTreeMap<String, Setting>,
+    state: Section,
+    aggregate: Section,
+    kv: std::collections::BTreeMap<String, Setting>,
+    #[serde(flatten)]
+    others: std::collections::BTreeMap<String, Setting>,
+}
+
+/// A table of settings that includes value schemas.
+#[cfg(test)]
+#[derive(Serialize, schemars::JsonSchema)]
+#[schemars(inline)]
+struct Section {
+    schema: std::collections::BTreeMap<String, Setting>,
+    #[serde(flatten)]
+    others: std::collections::BTreeMap<String, Setting>,
+}
+
+/// One setting and its origin.
+#[cfg(test)]
+#[derive(Serialize, schemars::JsonSchema)]
+struct Setting {
+    /// The setting's value. An object represents a schema.
+    #[schemars(extend("type" = ["string", "array", "number", "object"], "items" = { "type": "string" }))]
+    value: serde_json::Value,
+    /// The source of the value: `default`, a file and line, an environment variable or a flag.
+    origin: String,
+}
+
+#[cfg(test)]
+pub(crate) fn operations() -> Vec<Operation> {
+    vec![
+        Operation::new("get", "/v1/info")
+            .summary("Get information about the agent.")
+            .json::<Info>("The agent's identity, addresses and member counts."),
+        Operation::new("get", "/v1/config")
+            .summary("Get the settings in effect, each with its origin.")
+            .json::<Config>("The settings."),
+        Operation::new("post", "/v1/reload")
+            .summary(
+                "Reload the settings. If any is invalid, none are applied and the request fails with the problem `bad-config`.",
+            )
+            .json::<Reloaded>("The settings that changed."),
+        Operation::new("get", "/v1/log").summary("Get the log filter.").json::<LogFilter>("The filter."),
+        Operation::new("put", "/v1/log")
+            .summary("Change the log filter, until the `log` setting changes or the agent restarts.")
+            .body::<NewLogFilter>()
+            .json::<LogFilter>("The filter."),
+        Operation::new("get", "/v1/openapi.json")
+            .summary("Get this OpenAPI document.")
+            .json::<serde_json::Map<String, serde_json::Value>>("OpenAPI 3.1."),
+        Operation::new("get", "/metrics")
+            .summary("Get metrics in the Prometheus text format.")
+            .raw("text/plain", "The metrics, in base units."),
+    ]
+}
