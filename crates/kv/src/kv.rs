@@ -1,25 +1,37 @@
 //! The replica state machine. A *turn* handles one input: it starts with `expire` and ends with `flush`.
 
-use crate::acks::{Durability, PendingWrite, Request, RequestIds};
-use crate::catch_up::CatchUp;
+mod acks;
+mod catch_up;
+mod discovery;
+mod expiry;
+mod handover;
+mod read;
+mod replicate;
+mod transfer;
+mod write;
+
+pub use acks::Durability;
+pub use handover::HandoverState;
+pub use write::{Accepted, Ack, Expected, Mutation};
+
+use self::acks::Acks;
+use self::catch_up::CatchUp;
+use self::discovery::Discovery;
+use self::expiry::Expiry;
+use self::handover::Handover;
+use self::replicate::Dissemination;
+use self::transfer::Transfer;
 use crate::changes::Cursor;
 use crate::compare::{self, Comparisons};
 use crate::config::Config;
 use crate::counters::Counters;
-use crate::discovery::Discovery;
-use crate::expiry::Expiry;
-use crate::handover::{Handover, HandoverState};
 use crate::item::Item;
 use crate::key_hash::KeyHash;
 use crate::message::Message;
-use crate::origin::Origin;
-use crate::outbox::Outbox;
 use crate::replicas::{Accept, Outlook, Replicas};
-use crate::replicate::EarlySync;
 use crate::saver::Saver;
 use crate::sync::{Degradation, Input, SyncMachine, SyncState};
 use crate::table::Table;
-use crate::transfer::Transfer;
 use bruit_antientropy::{self as antientropy, AntiEntropy};
 use bruit_kit::Invalid;
 use bruit_proto::{
@@ -29,7 +41,7 @@ use bruit_proto::{
 use std::sync::Arc;
 
 /// The interval at which handshakes and a failed disk are retried.
-pub(crate) const TICK: Duration = Duration::from_secs(1);
+const TICK: Duration = Duration::from_secs(1);
 
 /// An event that a replica reports to the application.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -73,39 +85,28 @@ part!(InRepair, Kv, AntiEntropy<Table>, Repair, 0);
 /// One node's replica of the database.
 #[derive(Debug)]
 pub struct Kv {
-    pub(crate) config: Arc<Config>,
-    pub(crate) me: PeerId,
+    config: Arc<Config>,
+    me: PeerId,
     /// Anti-entropy, which owns the data.
-    pub(crate) repair: AntiEntropy<Table>,
+    repair: AntiEntropy<Table>,
     wiring: Wiring<Said>,
-    pub(crate) saver: Saver,
+    saver: Saver,
+    expiry: Expiry,
 
-    pub(crate) origin: Origin,
-    /// When the database was created, in node time.
-    pub(crate) created_at: u64,
-    pub(crate) replicas: Replicas,
-    /// The number of live peers that run the store.
-    pub(crate) peer_count: usize,
-    pub(crate) outlook: Outlook,
+    discovery: Discovery,
+    replicas: Replicas,
 
-    pub(crate) sync: SyncMachine,
-    pub(crate) discovery: Discovery,
-    pub(crate) transfer: Transfer,
-    pub(crate) catch_up: CatchUp,
-    pub(crate) comparisons: Comparisons,
-    pub(crate) handover: Option<Handover>,
-    pub(crate) expiry: Expiry,
+    sync: SyncMachine,
+    transfer: Transfer,
+    catch_up: CatchUp,
+    comparisons: Comparisons,
+    handover: Option<Handover>,
 
-    pub(crate) outbox: Outbox,
-    pub(crate) early_sync: EarlySync,
-    pub(crate) writes: Vec<PendingWrite>,
-    pub(crate) requests: Vec<Request>,
-    pub(crate) request_ids: RequestIds,
+    dissemination: Dissemination,
+    acks: Acks,
 
     schedule: Schedule,
-    /// The state that was last reported to the application.
-    reported: Reported,
-    pub(crate) counters: Counters,
+    counters: Counters,
 }
 
 #[derive(Debug, Default)]
@@ -115,6 +116,8 @@ struct Schedule {
     last_tick: Time,
     /// When [`Timer::Wake`] fires.
     armed: Option<Time>,
+    /// The state that was last reported to the application.
+    reported: Reported,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -123,7 +126,7 @@ struct Reported {
     status: Option<(SyncState, bool, Option<HandoverState>)>,
 }
 
-pub(crate) type Cx<'a, 'b> = &'a mut Context<'b, Kv>;
+type Cx<'a, 'b> = &'a mut Context<'b, Kv>;
 
 impl Kv {
     /// Creates a replica from the rows that earlier processes persisted.
@@ -140,32 +143,23 @@ impl Kv {
             Some(origin) if origin.whole => SyncState::CatchingUp,
             Some(_) => SyncState::Bootstrapping,
         };
-        let origin = origin.unwrap_or(Origin { id: 0, age: 0, filled: false, whole: false, merged: Vec::new() });
         let mut kv = Kv {
             repair: AntiEntropy::new(Arc::clone(&config.repair), table)?,
             config,
             me,
             wiring: Wiring::default(),
             saver,
-            created_at: origin.age,
-            origin,
             replicas: Replicas::default(),
-            peer_count: 0,
-            outlook: Outlook::default(),
             sync: SyncMachine::new(state),
-            discovery: Discovery::default(),
+            discovery: Discovery::new(origin),
             transfer: Transfer::default(),
             catch_up: CatchUp::default(),
             comparisons: Comparisons::default(),
             handover: None,
             expiry: Expiry::default(),
-            outbox: Outbox::default(),
-            early_sync: EarlySync::default(),
-            writes: Vec::new(),
-            requests: Vec::new(),
-            request_ids: RequestIds::default(),
+            dissemination: Dissemination::default(),
+            acks: Acks::default(),
             schedule: Schedule::default(),
-            reported: Reported::default(),
             counters: Counters::default(),
         };
         kv.catch_up.gate_readiness();
@@ -189,7 +183,7 @@ impl Kv {
     /// Updates what is known about members that are not among the peers. Takes effect in the next turn, or with
     /// [`poll`](Kv::poll).
     pub fn set_outlook(&mut self, outlook: Outlook) {
-        self.outlook = outlook;
+        self.replicas.set_outlook(outlook);
     }
 
     /// Runs a turn without input.
@@ -198,24 +192,24 @@ impl Kv {
         self.flush(cx);
     }
 
-    pub(crate) fn table_mut(&mut self) -> &mut Table {
+    fn table_mut(&mut self) -> &mut Table {
         self.repair.ledger_mut()
     }
 
     /// Returns node time in milliseconds. It follows the monotonic clock, and the wall clock only across a restart.
-    pub(crate) fn millis(&self, now: Time) -> u64 {
+    fn millis(&self, now: Time) -> u64 {
         let (start, started) = self.schedule.epoch;
         start + now.since(started).as_millis() as u64
     }
 
     /// Advances the clocks and expires entries. Every turn that touches the data starts here.
-    pub(crate) fn expire(&mut self, cx: Cx<'_, '_>) {
+    fn expire(&mut self, cx: Cx<'_, '_>) {
         let now = self.millis(cx.now);
         self.table_mut().clock.set_wall(cx.wall);
         self.table_mut().expire(now);
     }
 
-    pub(crate) fn in_repair<R>(
+    fn in_repair<R>(
         &mut self,
         cx: Cx<'_, '_>,
         f: impl FnOnce(&mut AntiEntropy<Table>, &mut Context<'_, AntiEntropy<Table>>) -> R,
@@ -227,7 +221,7 @@ impl Kv {
     }
 
     /// Feeds the sync state machine and carries out the consequences of a transition.
-    pub(crate) fn apply(&mut self, cx: Cx<'_, '_>, input: Input) {
+    fn apply(&mut self, cx: Cx<'_, '_>, input: Input) {
         let Some(old) = self.sync.apply(input, cx.now) else { return };
         let is_readable = self.state().is_readable();
         self.catch_up = CatchUp::default();
@@ -288,8 +282,8 @@ impl Kv {
     }
 
     /// Runs everything that is due, emits the resulting messages, batches and events, and sets the timer. Every turn ends here.
-    pub(crate) fn flush(&mut self, cx: Cx<'_, '_>) {
-        self.peer_count = cx.peers.len() as usize;
+    fn flush(&mut self, cx: Cx<'_, '_>) {
+        self.replicas.set_peer_count(cx.peers.len() as usize);
         self.handle_repair_events(cx);
         if cx.now.since(self.schedule.last_tick) >= TICK {
             self.tick(cx);
@@ -302,12 +296,11 @@ impl Kv {
         self.send_updates(cx);
         self.advance_writes(cx);
         let requested_sync = self.run_requested_sync(cx);
-        self.answer_requests(cx);
+        self.acks.answer_requests(cx, self.repair.ledger(), self.saver.persisted(), self.config.disk);
         self.report(cx);
         let expiry = self.table().next_expiry().map(|after| cx.now + Duration::from_millis(after));
-        let others = [sync, handover, audit, requested_sync, self.outbox.next_send(), expiry];
-        let timeouts = self.writes.iter().map(PendingWrite::next_timeout).chain(others.into_iter().flatten());
-        let next = timeouts.fold(self.schedule.last_tick + TICK, Time::min);
+        let deadlines = [sync, handover, audit, requested_sync, self.dissemination.next_send(), self.acks.next_timeout(), expiry];
+        let next = deadlines.into_iter().flatten().fold(self.schedule.last_tick + TICK, Time::min);
         if self.schedule.armed.replace(next) != Some(next) {
             cx.set(Timer::Wake, next.since(cx.now));
         }
@@ -354,19 +347,17 @@ impl Kv {
     }
 
     fn save(&mut self, cx: Cx<'_, '_>) {
-        while let Some((batch, pending)) =
-            self.saver.next_batch(self.repair.ledger_mut(), || Origin { age: self.created_at, ..self.origin.clone() })
-        {
+        while let Some((batch, pending)) = self.saver.next_batch(self.repair.ledger_mut(), || self.discovery.stored_origin()) {
             let position = self.saver.begin(pending, cx.persist(batch));
             if mutant("write acknowledged before the disk has it") {
-                self.on_persisted(position);
+                self.acks.on_persisted(position, self.config.disk);
             }
         }
     }
 
     fn report(&mut self, cx: Cx<'_, '_>) {
         let now = Reported { cursor: self.table().cursor(), status: Some((self.state(), self.is_ready(), self.handover())) };
-        let before = std::mem::replace(&mut self.reported, now);
+        let before = std::mem::replace(&mut self.schedule.reported, now);
         if before != now {
             cx.notify(Event::Changed(before.cursor));
         }
@@ -388,8 +379,8 @@ impl Protocol for Kv {
         let expired_while_down = unverified.first().is_some_and(|hash| table.remaining(*hash) == 0);
         self.expiry = Expiry::new(unverified, expired_while_down);
         self.schedule = Schedule { epoch: (table.now, cx.now), last_tick: cx.now, ..Schedule::default() };
-        self.request_ids = RequestIds(cx.rng.bits() as u32);
-        self.reported.cursor = table.cursor();
+        self.acks.start_ids_at(cx.rng.bits() as u32);
+        self.schedule.reported.cursor = table.cursor();
         self.sync.start(cx.now);
         self.discovery.announce();
         self.in_repair(cx, |repair, cx| repair.on_start(cx));
@@ -407,7 +398,7 @@ impl Protocol for Kv {
             (Message::Tell(root, last, items), _, Some(_)) => self.on_updates(root, last, items),
             (Message::Have(id, versions), _, Some(peer)) => self.on_ack_request(cx.now, peer, id, versions),
             (Message::Kept(id, disk), _, Some(peer)) => {
-                self.writes.iter_mut().for_each(|write| write.on_ack(peer, id, disk));
+                self.acks.on_ack(peer, id, disk);
                 self.on_handover_ack(cx, peer, id);
             }
             (Message::Repair(message), ..) => self.on_repair(cx, from, peer, message),
@@ -463,9 +454,9 @@ impl Protocol for Kv {
         self.saver.on_stored(self.repair.ledger_mut(), receipt, outcome.is_ok());
         if outcome.is_err() {
             self.counters.lost += 1;
-            self.on_batch_lost(cx);
+            self.acks.on_batch_lost(cx);
         }
-        self.on_persisted(self.saver.persisted());
+        self.acks.on_persisted(self.saver.persisted(), self.config.disk);
         self.flush(cx);
     }
 

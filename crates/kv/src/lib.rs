@@ -15,17 +15,12 @@
 //!
 //! The store is not linearizable: one of two concurrent writes is lost, and there are no locks, elections or unique names.
 
-mod acks;
-mod catch_up;
 mod changes;
 mod clock;
 mod compare;
 mod config;
 mod counters;
 mod deprecated;
-mod discovery;
-mod expiry;
-mod handover;
 mod item;
 mod key_hash;
 mod keys;
@@ -33,30 +28,24 @@ mod kv;
 mod message;
 mod origin;
 mod outbox;
-mod read;
 mod refused;
 mod replicas;
-mod replicate;
 mod row;
 mod saver;
 mod shared;
 mod sync;
 mod table;
-mod transfer;
 mod unsaved;
 mod version;
-mod write;
 
-pub use acks::Durability;
 pub use changes::{Change, Changes, Cursor, ParseCursorError};
 pub use config::Config;
 pub use counters::Counters;
 #[allow(deprecated)]
 pub use deprecated::{BadPlace, BadStamp, Base, Done, Name, Order, Place, SHARED, Safe, Stamp};
-pub use handover::HandoverState;
 pub use item::{Gone, Item};
 pub use key_hash::KeyHash;
-pub use kv::{Event, Kv, Timer};
+pub use kv::{Accepted, Ack, Durability, Event, Expected, HandoverState, Kv, Mutation, Timer};
 pub use message::Message;
 pub use origin::Origin;
 pub use refused::{MAX_CHANGES, MAX_WRITE, Refused};
@@ -67,4 +56,3 @@ pub use shared::{LastWrite, SHARED_PREFIX};
 pub use sync::{Awaiting, Degradation, Stage, SyncState, SyncStatus};
 pub use table::Table;
 pub use version::{ParseVersionError, Version};
-pub use write::{Accepted, Ack, Expected, Mutation};

@@ -72,9 +72,39 @@ pub(crate) struct Replicas {
     accept: Accept,
     /// The peers that `accept` admits, sorted.
     active: Vec<PeerId>,
+    /// The number of live peers that run the store.
+    peer_count: usize,
+    outlook: Outlook,
 }
 
 impl Replicas {
+    pub(crate) fn outlook(&self) -> Outlook {
+        self.outlook
+    }
+
+    pub(crate) fn set_outlook(&mut self, outlook: Outlook) {
+        self.outlook = outlook;
+    }
+
+    pub(crate) fn set_peer_count(&mut self, count: usize) {
+        self.peer_count = count;
+    }
+
+    /// Returns `true` if every peer has completed a handshake.
+    pub(crate) fn all_replied(&self) -> bool {
+        self.roles.len() >= self.peer_count
+    }
+
+    /// Returns `true` if every live member that may run the store has completed a handshake.
+    pub(crate) fn knows_all_members(&self) -> bool {
+        self.all_replied() && !self.outlook.unknown_members && !self.outlook.joining
+    }
+
+    /// Returns `true` if some peer is not known to have an independently created database.
+    pub(crate) fn has_compatible_peer(&self) -> bool {
+        self.peer_count > self.having(|role| role == Role::Conflicting).count()
+    }
+
     pub(crate) fn role(&self, peer: PeerId) -> Option<Role> {
         self.roles.get(&peer).copied()
     }

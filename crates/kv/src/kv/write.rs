@@ -1,13 +1,14 @@
 //! Validating and applying local writes.
 
-use crate::acks::{MAX_PENDING_WRITES, PendingWrite, versions_per_request};
-use crate::item::is_valid_key;
+use super::acks::{PendingWrite, versions_per_request};
+use super::{Cx, Kv};
+use crate::item::{Gone, Item, is_valid_key};
 use crate::key_hash::KeyHash;
-use crate::kv::{Cx, Kv};
 use crate::refused::{MAX_CHANGES, MAX_WRITE, Refused};
 use crate::row::Row;
+use crate::shared::LastWrite;
 use crate::version::Version;
-use bruit_kit::Segment;
+use bruit_kit::{Segment, Set};
 use bruit_proto::{Context, Duration};
 use std::collections::BTreeSet;
 
@@ -80,7 +81,7 @@ impl Kv {
     /// Returns the reason for which the write would be refused.
     pub fn check_write(&self, mutations: &[Mutation]) -> Result<(), Refused> {
         self.check(mutations)?;
-        if self.writes.len() >= MAX_PENDING_WRITES { Err(Refused::Busy) } else { Ok(()) }
+        if self.acks.is_full() { Err(Refused::Busy) } else { Ok(()) }
     }
 
     /// Requests an [`Event::Written`](crate::Event::Written) for an [adopted](Kv::adopt) write of `key`, which reports whether it
@@ -90,10 +91,37 @@ impl Kv {
         if position <= self.saver.persisted() {
             return None;
         }
-        let (id, stamp) = (self.request_ids.take(1), self.table().last_write(key).map(|write| write.stamp).unwrap_or_default());
-        self.writes.push(PendingWrite::new(id, position, Vec::new(), cx.now, Ack { nodes: 1, within: DISK_TIMEOUT }));
+        let (id, stamp) = (self.acks.take_ids(1), self.table().last_write(key).map(|write| write.stamp).unwrap_or_default());
+        self.acks.add(PendingWrite::new(id, position, Vec::new(), cx.now, Ack { nodes: 1, within: DISK_TIMEOUT }));
         self.flush(cx);
         Some(Accepted { id, stamp })
+    }
+
+    /// Imports writes made outside the database, preserving their versions. The replica need not be readable.
+    ///
+    /// Returns the local state of each key for which the database already has a newer version.
+    pub fn adopt(&mut self, cx: &mut Context<'_, Self>, writes: Vec<LastWrite>) -> Vec<LastWrite> {
+        self.expire(cx);
+        self.table_mut().set_sender(None);
+        let mut newer = Vec::new();
+        for LastWrite { key, stamp: version, value } in writes {
+            let item = match &value {
+                Some(value) => Item::Value(Row::new(version, None, &key, value)),
+                None => Item::Gone(KeyHash::of(&key), Gone { stamp: version, until: None }),
+            };
+            let key_version = item.version();
+            if self.table_mut().insert(item) {
+                // Publish local writes only. Other writers publish their own, and anti-entropy covers the rest.
+                if version.by == self.me {
+                    self.counters.written += 1;
+                    self.publish(self.me, Segment::ALL, key_version);
+                }
+            } else {
+                newer.extend(self.table().last_write(&key).filter(|local| local.stamp != version));
+            }
+        }
+        self.flush(cx);
+        newer
     }
 
     fn accept(&mut self, cx: Cx<'_, '_>, mutations: &[Mutation], ack: Option<Ack>) -> Result<Accepted, Refused> {
@@ -117,10 +145,10 @@ impl Kv {
         self.counters.written += mutations.len() as u64;
         self.saver.set_unreplicated_writes(true);
         let requests: Vec<_> = versions.chunks(versions_per_request(self.config.repair.packet)).map(<[_]>::to_vec).collect();
-        let id = self.request_ids.take(requests.len());
+        let id = self.acks.take_ids(requests.len());
         let ack = ack.unwrap_or(Ack { nodes: 1, within: DISK_TIMEOUT });
         let needs_stream = burst.is_none_or(|bytes| bytes > MAX_DATAGRAM_BURST);
-        self.writes.push(PendingWrite::new(id, position, requests, cx.now, ack).by_stream(needs_stream));
+        self.acks.add(PendingWrite::new(id, position, requests, cx.now, ack).by_stream(needs_stream));
         Ok(Accepted { id, stamp: version })
     }
 

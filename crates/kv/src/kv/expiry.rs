@@ -13,9 +13,9 @@
 //!
 //! An update that arrives late is audited too, and the time that a large entry takes to arrive is deducted from its TTL.
 
+use super::{Cx, Kv};
 use crate::item::{Item, KeyVersion};
 use crate::key_hash::KeyHash;
-use crate::kv::{Cx, Kv};
 use crate::message::Message;
 use bruit_antientropy as antientropy;
 use bruit_kit::Hlc;
@@ -38,7 +38,7 @@ const AUDITORS: u32 = 4;
 const MAX_DELAYED: usize = 1 << 16;
 
 #[derive(Debug, Default)]
-pub(crate) struct Expiry {
+pub(super) struct Expiry {
     /// The entries with a TTL that were restored from disk, by deadline. Empty once they are verified.
     unverified: Vec<KeyHash>,
     /// Whether some unverified entries expired while the process was down, possibly because of a wrong clock.
@@ -78,50 +78,50 @@ fn request(version: KeyVersion) -> Message {
 }
 
 impl Expiry {
-    pub(crate) fn new(unverified: Vec<KeyHash>, expired_while_down: bool) -> Expiry {
+    pub(super) fn new(unverified: Vec<KeyHash>, expired_while_down: bool) -> Expiry {
         Expiry { unverified, expired_while_down, ..Expiry::default() }
     }
 
     /// Returns `true` if this is an audit request that must be ignored because the local deadlines are unverified.
-    pub(crate) fn declines(&self, version: &KeyVersion) -> bool {
+    pub(super) fn declines(&self, version: &KeyVersion) -> bool {
         version.active != version.at && !self.unverified.is_empty()
     }
 
     /// Schedules an audit against a newly readable replica, with probability [`AUDITORS`] / `replicas`.
-    pub(crate) fn on_replica(&mut self, rng: &mut Rng, peer: PeerId, replicas: usize) {
+    pub(super) fn on_replica(&mut self, rng: &mut Rng, peer: PeerId, replicas: usize) {
         if rng.below(replicas.max(1) as u32) < AUDITORS {
             self.requested = Some(Some(peer));
         }
     }
 
     /// Queues a newly received value with a TTL for an audit if its update arrived late.
-    pub(crate) fn on_update(&mut self, version: KeyVersion, wall: Wall) {
+    pub(super) fn on_update(&mut self, version: KeyVersion, wall: Wall) {
         if version.at.wall().0 + TOLERANCE_MS < wall.0 && self.delayed.len() < MAX_DELAYED {
             self.delayed.push(version.key);
         }
     }
 
     /// Records the arrival of a piece of a large entry. Returns the time since its first piece.
-    pub(crate) fn on_piece(&mut self, stream: StreamId, is_first: bool, now: Time) -> Duration {
+    pub(super) fn on_piece(&mut self, stream: StreamId, is_first: bool, now: Time) -> Duration {
         if is_first {
             self.first_pieces.insert(stream, now);
         }
         self.first_pieces.get(&stream).map_or(Duration::ZERO, |first| now.since(*first))
     }
 
-    pub(crate) fn retain_streams(&mut self, is_open: impl Fn(StreamId) -> bool) {
+    pub(super) fn retain_streams(&mut self, is_open: impl Fn(StreamId) -> bool) {
         self.first_pieces.retain(|stream, _| is_open(*stream));
     }
 
     /// Requests an audit, because the monotonic clock may have been stopped.
-    pub(crate) fn on_clock_step(&mut self) {
+    pub(super) fn on_clock_step(&mut self) {
         self.requested = Some(None);
     }
 }
 
 impl Kv {
     /// Starts or advances a TTL audit. Returns the next deadline.
-    pub(crate) fn audit_expiry(&mut self, cx: Cx<'_, '_>) -> Option<Time> {
+    pub(super) fn audit_expiry(&mut self, cx: Cx<'_, '_>) -> Option<Time> {
         let Expiry { audit, requested, unverified, delayed, .. } = &self.expiry;
         let is_due = audit.is_some() || requested.is_some() || !unverified.is_empty() || !delayed.is_empty();
         if !is_due || self.replicas.readable().next().is_none() {

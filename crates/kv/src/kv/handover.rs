@@ -11,12 +11,11 @@
 //! Nodes that leave together must not rely on each other in a cycle. A leaving node therefore answers only the barriers of lower
 //! ids, and then starts its own handover again.
 
-use crate::acks::versions_per_request;
+use super::acks::versions_per_request;
+use super::{Cx, Kv};
 use crate::compare::{self, PROBE_INTERVAL, Ranges};
 use crate::item::KeyVersion;
-use crate::kv::{Cx, Kv};
 use crate::message::Message;
-use crate::replicas::Role;
 use bruit_kit::{Ledger, Order, Set, Span};
 use bruit_proto::{Context, Duration, PeerId, Time};
 use std::collections::VecDeque;
@@ -41,7 +40,7 @@ pub enum HandoverState {
 }
 
 #[derive(Debug)]
-pub(crate) struct Handover {
+pub(super) struct Handover {
     state: HandoverState,
     deadline: Time,
     next_round: Time,
@@ -74,7 +73,7 @@ impl Kv {
         if !self.is_leaving() {
             let (state, deadline) = (HandoverState::Running, cx.now + timeout.min(Duration::from_secs(365 * 24 * 3600)));
             self.handover = Some(Handover { state, deadline, next_round: cx.now, rounds: 0, proof: Proof::default() });
-            self.requests.clear();
+            self.acks.drop_requests();
             self.discovery.reset_backoff();
         }
         self.flush(cx);
@@ -91,7 +90,7 @@ impl Kv {
     }
 
     /// Returns `true` if this node may confirm a peer's acknowledgement request. Accepting a barrier restarts its own handover.
-    pub(crate) fn may_acknowledge(&mut self, peer: PeerId, is_barrier: bool) -> bool {
+    pub(super) fn may_acknowledge(&mut self, peer: PeerId, is_barrier: bool) -> bool {
         match &mut self.handover {
             Some(handover) if handover.state == HandoverState::Running && is_barrier && peer < self.me => {
                 handover.proof = Proof::default();
@@ -110,13 +109,13 @@ impl Kv {
             // Shared keys alone are handed over if a replica can take them right away.
             return self.table().is_empty() || self.replicas.readable().next().is_none();
         }
-        let has_peers = self.peer_count > self.replicas.having(|role| role == Role::Conflicting).count();
-        let has_absent_replicas = self.outlook.failed_members || self.outlook.unknown_members || self.outlook.joining;
-        !(has_peers || (has_absent_replicas && self.saver.has_unreplicated_writes()))
+        let outlook = self.replicas.outlook();
+        let has_absent_replicas = outlook.failed_members || outlook.unknown_members || outlook.joining;
+        !(self.replicas.has_compatible_peer() || (has_absent_replicas && self.saver.has_unreplicated_writes()))
     }
 
     /// Completes, fails or continues a running handover. Returns the next deadline.
-    pub(crate) fn advance_handover(&mut self, cx: Cx<'_, '_>) -> Option<Time> {
+    pub(super) fn advance_handover(&mut self, cx: Cx<'_, '_>) -> Option<Time> {
         if self.handover() != Some(HandoverState::Running) {
             return None;
         }
@@ -174,7 +173,7 @@ impl Kv {
                 listing.rest = versions.get(per_request).map(|next| Span { from: next.key.position(), ..rest });
                 versions.truncate(per_request);
                 if !versions.is_empty() {
-                    let id = self.request_ids.take(1);
+                    let id = self.acks.take_ids(1);
                     cx.send(peer, Message::Have(id, versions.clone()));
                     listing.requests.push((id, versions));
                 }
@@ -187,7 +186,7 @@ impl Kv {
     }
 
     /// Sends a barrier to confirm the ranges whose checksums match the peer's.
-    pub(crate) fn on_handover_match(&mut self, cx: Cx<'_, '_>, peer: PeerId, ranges: Ranges) {
+    pub(super) fn on_handover_match(&mut self, cx: Cx<'_, '_>, peer: PeerId, ranges: Ranges) {
         let Some(Handover { state: HandoverState::Running, proof, .. }) = &mut self.handover else { return };
         if proof.confirmed.contains(ranges) {
             return;
@@ -195,13 +194,13 @@ impl Kv {
         if proof.barriers.len() == MAX_BARRIERS {
             proof.barriers.pop_front();
         }
-        let id = self.request_ids.take(1);
+        let id = self.acks.take_ids(1);
         proof.barriers.push_back((id, peer, ranges));
         cx.send(peer, Message::Have(id, Vec::new()));
     }
 
     /// Handles a peer's acknowledgement of a barrier or of a listing request.
-    pub(crate) fn on_handover_ack(&mut self, cx: Cx<'_, '_>, peer: PeerId, id: u32) {
+    pub(super) fn on_handover_ack(&mut self, cx: Cx<'_, '_>, peer: PeerId, id: u32) {
         let Some(Handover { state: HandoverState::Running, proof, .. }) = &mut self.handover else { return };
         if let Some((.., ranges)) = proof.barriers.iter().find(|barrier| (barrier.0, barrier.1) == (id, peer)) {
             proof.confirmed.add(*ranges);

@@ -1,9 +1,9 @@
 //! Reading a replica's data and status.
 
+use super::Kv;
+use super::handover::HandoverState;
 use crate::changes::{Changes, Cursor};
 use crate::counters::Counters;
-use crate::handover::HandoverState;
-use crate::kv::Kv;
 use crate::refused::Refused;
 use crate::replicas::{Outlook, Role};
 use crate::row::Row;
@@ -87,7 +87,7 @@ impl Kv {
 
     /// Returns the value last passed to [`set_outlook`](Kv::set_outlook).
     pub fn outlook(&self) -> Outlook {
-        self.outlook
+        self.replicas.outlook()
     }
 
     /// Returns `true` if a pending decision depends on the [outlook](Kv::set_outlook). Otherwise it need not be kept current.
@@ -97,7 +97,7 @@ impl Kv {
 
     /// Returns the id of the database, or zero while the node has none.
     pub fn id(&self) -> u64 {
-        self.origin.id
+        self.discovery.id()
     }
 
     /// Returns the accounted size, in bytes, above which local writes are refused.
@@ -132,6 +132,6 @@ impl Kv {
 
     /// Returns the number of pending writes, pending requests and peer roles. Conformance tests check that it stays bounded.
     pub fn tracked_entries(&self) -> usize {
-        self.writes.len() + self.requests.len() + self.replicas.len()
+        self.acks.len() + self.replicas.len()
     }
 }

@@ -3,8 +3,8 @@
 //! The writer lists the versions of a write in [`Message::Have`] requests of one packet each. A replica answers a request with
 //! [`Message::Kept`] once it has received and persisted all of its versions, whether the request or the data arrived first.
 
+use super::{Cx, Event, Kv};
 use crate::item::KeyVersion;
-use crate::kv::{Cx, Event, Kv};
 use crate::message::Message;
 use crate::replicas::choose;
 use crate::table::Table;
@@ -13,7 +13,7 @@ use bruit_proto::{Context, Duration, PeerId, Time, mutant};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The maximum number of writes waiting for acknowledgements.
-pub(crate) const MAX_PENDING_WRITES: usize = 1024;
+const MAX_PENDING_WRITES: usize = 1024;
 /// The maximum number of unanswered requests from peers, of up to 1,000 versions each. Excess requests are dropped, and their
 /// senders retry.
 const MAX_REQUESTS: usize = 1024;
@@ -23,7 +23,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Returns how many versions fit in a request. Each takes 33 bytes, after a tag, an id of up to 5 bytes and a count of up to 2.
-pub(crate) fn versions_per_request(packet: usize) -> usize {
+pub(super) fn versions_per_request(packet: usize) -> usize {
     ((packet - 8) / 33).min(crate::message::MAX_ITEMS)
 }
 
@@ -47,22 +47,9 @@ impl Durability {
     }
 }
 
-/// Allocates request ids. They start at random, so that late answers to the previous process do not match.
-#[derive(Debug, Default)]
-pub(crate) struct RequestIds(pub(crate) u32);
-
-impl RequestIds {
-    /// Returns the first of `count` consecutive ids.
-    pub(crate) fn take(&mut self, count: usize) -> u32 {
-        let first = self.0;
-        self.0 = first.wrapping_add(count as u32);
-        first
-    }
-}
-
 /// A write whose caller is waiting.
 #[derive(Debug)]
-pub(crate) struct PendingWrite {
+pub(super) struct PendingWrite {
     /// The id of the write and of its first request.
     id: u32,
     /// The write is on the local disk once the log has reached this position.
@@ -84,7 +71,7 @@ pub(crate) struct PendingWrite {
 }
 
 impl PendingWrite {
-    pub(crate) fn new(id: u32, position: u64, requests: Vec<Vec<KeyVersion>>, now: Time, ack: crate::Ack) -> PendingWrite {
+    pub(super) fn new(id: u32, position: u64, requests: Vec<Vec<KeyVersion>>, now: Time, ack: crate::Ack) -> PendingWrite {
         PendingWrite {
             id,
             position,
@@ -100,7 +87,7 @@ impl PendingWrite {
         }
     }
 
-    pub(crate) fn by_stream(self, needs_stream: bool) -> PendingWrite {
+    pub(super) fn by_stream(self, needs_stream: bool) -> PendingWrite {
         PendingWrite { needs_stream, ..self }
     }
 
@@ -113,11 +100,11 @@ impl PendingWrite {
         self.wanted.saturating_sub(self.durability.nodes() + u32::from(!self.is_persisted))
     }
 
-    pub(crate) fn next_timeout(&self) -> Time {
+    fn next_timeout(&self) -> Time {
         if self.missing() > 0 { self.retry_at.min(self.deadline) } else { self.deadline }
     }
 
-    pub(crate) fn on_ack(&mut self, peer: PeerId, id: u32, disk: bool) {
+    fn on_ack(&mut self, peer: PeerId, id: u32, disk: bool) {
         let index = id.wrapping_sub(self.id) as usize;
         if index < self.requests.len() {
             let answered = self.answered.entry(peer).or_default();
@@ -147,7 +134,7 @@ impl PendingWrite {
 
 /// A peer's request that cannot be answered yet.
 #[derive(Debug)]
-pub(crate) struct Request {
+struct Request {
     peer: PeerId,
     id: u32,
     waits_for: WaitsFor,
@@ -174,20 +161,49 @@ impl Request {
     }
 }
 
-impl Kv {
-    /// Stops waiting for other nodes to acknowledge a write, which frees its slot once it is on the local disk. The write keeps
-    /// replicating. Does nothing if the write is complete.
-    pub fn cancel_acks(&mut self, cx: &mut Context<'_, Self>, id: u32) {
-        if let Some(write) = self.writes.iter_mut().find(|write| write.id == id) {
-            write.wanted = 1;
-            self.flush(cx);
-        }
+/// The local writes that wait for acknowledgements, and the requests of peers that wait for an answer.
+#[derive(Debug, Default)]
+pub(super) struct Acks {
+    writes: Vec<PendingWrite>,
+    requests: Vec<Request>,
+    next_id: u32,
+}
+
+impl Acks {
+    /// Sets the first request id. It is random, so that late answers to the previous process do not match.
+    pub(super) fn start_ids_at(&mut self, id: u32) {
+        self.next_id = id;
     }
 
-    pub(crate) fn on_ack_request(&mut self, now: Time, peer: PeerId, id: u32, versions: Vec<KeyVersion>) {
-        if !self.may_acknowledge(peer, versions.is_empty()) {
-            return;
-        }
+    /// Allocates `count` consecutive request ids and returns the first.
+    pub(super) fn take_ids(&mut self, count: usize) -> u32 {
+        let first = self.next_id;
+        self.next_id = first.wrapping_add(count as u32);
+        first
+    }
+
+    /// Returns the number of pending writes and requests.
+    pub(super) fn len(&self) -> usize {
+        self.writes.len() + self.requests.len()
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.writes.len() >= MAX_PENDING_WRITES
+    }
+
+    pub(super) fn add(&mut self, write: PendingWrite) {
+        self.writes.push(write);
+    }
+
+    pub(super) fn next_timeout(&self) -> Option<Time> {
+        self.writes.iter().map(PendingWrite::next_timeout).min()
+    }
+
+    pub(super) fn on_ack(&mut self, peer: PeerId, id: u32, disk: bool) {
+        self.writes.iter_mut().for_each(|write| write.on_ack(peer, id, disk));
+    }
+
+    pub(super) fn on_request(&mut self, now: Time, peer: PeerId, id: u32, versions: Vec<KeyVersion>) {
         let known = self.requests.iter_mut().find(|request| (request.peer, request.id) == (peer, id));
         match known.map(|request| &mut request.waits_for) {
             Some(WaitsFor::Data(_, deadline)) => *deadline = now + REQUEST_TIMEOUT,
@@ -200,9 +216,12 @@ impl Kv {
         }
     }
 
-    /// Answers the requests whose versions are now persisted, and drops those that have timed out.
-    pub(crate) fn answer_requests(&mut self, cx: Cx<'_, '_>) {
-        let (table, persisted, disk) = (self.repair.ledger(), self.saver.persisted(), self.config.disk);
+    pub(super) fn drop_requests(&mut self) {
+        self.requests.clear();
+    }
+
+    /// Answers the requests whose versions are in the log up to position `persisted`, and drops those that have timed out.
+    pub(super) fn answer_requests(&mut self, cx: Cx<'_, '_>, table: &Table, persisted: u64, disk: bool) {
         self.requests.retain_mut(|request| {
             if request.advance(table, persisted) {
                 cx.send(request.peer, Message::Kept(request.id, disk));
@@ -213,30 +232,46 @@ impl Kv {
     }
 
     /// Marks the pending writes up to log position `position` as stored locally.
-    pub(crate) fn on_persisted(&mut self, position: u64) {
+    pub(super) fn on_persisted(&mut self, position: u64, disk: bool) {
         for write in self.writes.iter_mut().filter(|write| !write.is_persisted && write.position <= position) {
             write.is_persisted = true;
-            write.durability.add(self.config.disk);
+            write.durability.add(disk);
         }
     }
 
     /// Fails the writes and drops the requests that were waiting for the disk. The entries of a lost batch are rewritten at later
     /// positions, so reaching an earlier position no longer proves that they are stored.
-    pub(crate) fn on_batch_lost(&mut self, cx: Cx<'_, '_>) {
-        self.requests.clear();
+    pub(super) fn on_batch_lost(&mut self, cx: Cx<'_, '_>) {
+        self.drop_requests();
         for write in self.writes.extract_if(.., |write| !write.is_persisted) {
             cx.notify(Event::Written { id: write.id, safe: write.durability, done: false });
         }
     }
+}
+
+impl Kv {
+    /// Stops waiting for other nodes to acknowledge a write, which frees its slot once it is on the local disk. The write keeps
+    /// replicating. Does nothing if the write is complete.
+    pub fn cancel_acks(&mut self, cx: &mut Context<'_, Self>, id: u32) {
+        if let Some(write) = self.acks.writes.iter_mut().find(|write| write.id == id) {
+            write.wanted = 1;
+            self.flush(cx);
+        }
+    }
+
+    pub(super) fn on_ack_request(&mut self, now: Time, peer: PeerId, id: u32, versions: Vec<KeyVersion>) {
+        if self.may_acknowledge(peer, versions.is_empty()) {
+            self.acks.on_request(now, peer, id, versions);
+        }
+    }
 
     /// Sends the requests that are due, and reports the writes that are complete or have timed out.
-    pub(crate) fn advance_writes(&mut self, cx: Cx<'_, '_>) {
-        let now = cx.now;
-        for write in self.writes.extract_if(.., |write| write.is_done() || now >= write.deadline) {
+    pub(super) fn advance_writes(&mut self, cx: Cx<'_, '_>) {
+        let (now, mut writes) = (cx.now, std::mem::take(&mut self.acks.writes));
+        for write in writes.extract_if(.., |write| write.is_done() || now >= write.deadline) {
             cx.notify(Event::Written { id: write.id, safe: write.durability, done: write.is_done() });
         }
-        for i in 0..self.writes.len() {
-            let write = &mut self.writes[i];
+        for write in &mut writes {
             if write.missing() > 0 && now >= write.retry_at {
                 let peers = write.send_requests(cx, self.replicas.active());
                 if !peers.is_empty() && std::mem::take(&mut write.needs_stream) {
@@ -244,17 +279,9 @@ impl Kv {
                     self.postpone_sync(now);
                 }
             }
-            self.stream_write(cx, i);
+            let versions = || write.requests.iter().flatten().copied();
+            write.stream_to.retain(|peer| !self.in_repair(cx, |repair, cx| repair.push(cx, *peer, versions())));
         }
-    }
-
-    fn stream_write(&mut self, cx: Cx<'_, '_>, index: usize) {
-        let mut peers = std::mem::take(&mut self.writes[index].stream_to);
-        if peers.is_empty() {
-            return;
-        }
-        let requests = std::mem::take(&mut self.writes[index].requests);
-        peers.retain(|peer| !self.in_repair(cx, |repair, cx| repair.push(cx, *peer, requests.iter().flatten().copied())));
-        (self.writes[index].stream_to, self.writes[index].requests) = (peers, requests);
+        self.acks.writes = writes;
     }
 }

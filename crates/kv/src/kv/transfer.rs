@@ -1,6 +1,6 @@
 //! Full transfers from a donor: starting them, accepting their result, and deciding whether this node may donate.
 
-use crate::kv::{Cx, Kv};
+use super::{Cx, Kv};
 use crate::sync::{Degradation, Input, SyncState};
 use bruit_kit::Backoff;
 use bruit_proto::{Duration, PeerId, Peers, Sorted, Time};
@@ -14,7 +14,7 @@ const ROOM_RETRY_DOUBLINGS: u32 = 6;
 
 /// The progress of the current transfer.
 #[derive(Debug, Default)]
-pub(crate) struct Transfer {
+pub(super) struct Transfer {
     /// Thousandths of the key space that have arrived.
     permille: u16,
     /// When data last arrived on a stream, or when no transfer was running.
@@ -28,15 +28,15 @@ pub(crate) struct Transfer {
 }
 
 impl Transfer {
-    pub(crate) fn permille(&self) -> u16 {
+    pub(super) fn permille(&self) -> u16 {
         self.permille
     }
 
-    pub(crate) fn on_progress(&mut self, permille: u16) {
+    pub(super) fn on_progress(&mut self, permille: u16) {
         self.permille = permille;
     }
 
-    pub(crate) fn on_activity(&mut self, now: Time) {
+    pub(super) fn on_activity(&mut self, now: Time) {
         self.active_at = now;
     }
 
@@ -47,18 +47,18 @@ impl Transfer {
 }
 
 impl Kv {
-    pub(crate) fn start_transfer(&mut self, cx: Cx<'_, '_>, donor: PeerId) {
+    pub(super) fn start_transfer(&mut self, cx: Cx<'_, '_>, donor: PeerId) {
         (self.transfer.permille, self.transfer.overflowed, self.transfer.active_at) = (0, false, cx.now);
         self.in_repair(cx, |repair, cx| repair.fetch(cx, donor));
     }
 
-    pub(crate) fn abort_transfer(&mut self) {
+    pub(super) fn abort_transfer(&mut self) {
         self.repair.stop_fetching();
         self.transfer.permille = 0;
     }
 
     /// Keeps a transfer running for a replica that is bootstrapping or degraded.
-    pub(crate) fn find_donor(&mut self, cx: Cx<'_, '_>) {
+    pub(super) fn find_donor(&mut self, cx: Cx<'_, '_>) {
         if !self.repair.is_fetching()
             && cx.now >= self.transfer.retry_at
             && let Some(donor) = Sorted(self.replicas.active()).one(cx.rng, &|_| false)
@@ -68,7 +68,7 @@ impl Kv {
     }
 
     /// Completes a transfer after anti-entropy has received and verified the donor's entire copy.
-    pub(crate) fn on_transferred(&mut self, cx: Cx<'_, '_>) {
+    pub(super) fn on_transferred(&mut self, cx: Cx<'_, '_>) {
         self.transfer.permille = 0;
         if self.transfer.overflowed {
             return self.transfer.back_off(cx.now);
@@ -80,7 +80,7 @@ impl Kv {
 
     /// Handles a replicated entry that did not fit. The first overflow aborts any transfer. A retried transfer runs to its end,
     /// because the tombstones that it brings may free room for the next one.
-    pub(crate) fn on_out_of_room(&mut self, cx: Cx<'_, '_>) {
+    pub(super) fn on_out_of_room(&mut self, cx: Cx<'_, '_>) {
         self.transfer.overflowed = true;
         if !self.is_over_capacity() {
             self.abort_transfer();
@@ -89,11 +89,11 @@ impl Kv {
         }
     }
 
-    pub(crate) fn is_over_capacity(&self) -> bool {
+    pub(super) fn is_over_capacity(&self) -> bool {
         self.state() == SyncState::Degraded(Degradation::OverCapacity)
     }
 
-    pub(crate) fn abort_stalled_transfer(&mut self, now: Time) {
+    pub(super) fn abort_stalled_transfer(&mut self, now: Time) {
         if !self.repair.is_fetching() {
             self.transfer.active_at = now;
         } else if self.state().is_readable() && now.since(self.transfer.active_at) >= STALL_TIMEOUT {
@@ -102,7 +102,7 @@ impl Kv {
     }
 
     /// Returns `true` if `peer` may take this node's copy as complete.
-    pub(crate) fn may_donate_to(&self, peer: PeerId) -> bool {
+    pub(super) fn may_donate_to(&self, peer: PeerId) -> bool {
         match self.state() {
             SyncState::Synced => true,
             // A new node is better off waiting if this one can catch up first. Readable replicas catch up from each other.

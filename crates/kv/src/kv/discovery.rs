@@ -1,10 +1,11 @@
 //! The handshake, in which nodes learn which database their peers have, and the creation of the first database.
 
-use crate::kv::{Cx, Event, Kv, TICK};
+use super::{Cx, Event, Kv, TICK};
 use crate::message::Message;
 use crate::origin::{Origin, Verdict};
 use crate::replicas::Role;
 use crate::sync::{Awaiting, Input, SyncState};
+use bruit_kit::Backoff;
 use bruit_proto::{Context, Duration, PeerId, Time, mutant};
 
 /// Handshakes are retried with one peer in this many per tick, within [`RETRIES`]. If all nodes retried all their peers at once,
@@ -19,15 +20,17 @@ const MAX_BACKOFF_UNSYNCED: u32 = 2;
 /// For this long a new node accepts only donors that were readable before it started, since others may lack recent writes.
 const PREFER_ESTABLISHED: Duration = Duration::from_secs(2);
 /// The number of replicas whose replies suffice for a decision. A large cluster always has some unresponsive peer.
-pub(crate) const WITNESSES: usize = 3;
+pub(super) const WITNESSES: usize = 3;
 /// How long members that have not announced their features can delay a node that already has an answer from a replica.
-pub(crate) const ANNOUNCEMENT_GRACE: Duration = Duration::from_secs(2);
+pub(super) const ANNOUNCEMENT_GRACE: Duration = Duration::from_secs(2);
 
-/// The state of handshakes and of the search for a database.
-#[derive(Debug, Default)]
-pub(crate) struct Discovery {
-    /// Ticks since a peer appeared or changed its role.
-    quiet_ticks: u32,
+/// The identity of the local database, and the state of handshakes and of the search for a database.
+#[derive(Debug)]
+pub(super) struct Discovery {
+    origin: Origin,
+    /// When the database was created, in node time.
+    created_at: u64,
+    retries: Retries,
     /// Whether this node's origin must be sent to every peer at the end of the turn.
     must_announce: bool,
     /// Whether a seed has not been reached yet.
@@ -48,16 +51,65 @@ pub(crate) struct Discovery {
     unlisted: Option<PeerId>,
 }
 
+/// The schedule of handshake retries since a peer last appeared or changed its role.
+#[derive(Debug, Default)]
+struct Retries {
+    count: u32,
+    /// Ticks since the last retry.
+    ticks: u32,
+}
+
+impl Retries {
+    /// Counts a tick, and returns `true` if a retry is due. The first two ticks have one each.
+    fn tick(&mut self, max_backoff: u32) -> bool {
+        self.ticks += 1;
+        let is_due = self.ticks >= Backoff::new(1, max_backoff).delay(self.count.saturating_sub(1));
+        if is_due {
+            *self = Retries { count: self.count.saturating_add(1), ticks: 0 };
+        }
+        is_due
+    }
+}
+
 impl Discovery {
-    pub(crate) fn announce(&mut self) {
-        (self.must_announce, self.quiet_ticks) = (true, 0);
+    /// Creates the state of a node whose log belongs to the database `stored`, if any.
+    pub(super) fn new(stored: Option<Origin>) -> Discovery {
+        let origin = stored.unwrap_or(Origin { id: 0, age: 0, filled: false, whole: false, merged: Vec::new() });
+        Discovery {
+            created_at: origin.age,
+            origin,
+            retries: Retries::default(),
+            must_announce: false,
+            awaiting_seeds: false,
+            clear_since: None,
+            offer: None,
+            provisional: false,
+            has_joined: false,
+            merge_requested: false,
+            adopted_at: None,
+            unlisted: None,
+        }
     }
 
-    pub(crate) fn reset_backoff(&mut self) {
-        self.quiet_ticks = 0;
+    pub(super) fn id(&self) -> u64 {
+        self.origin.id
     }
 
-    pub(crate) fn on_unlisted(&mut self, peer: PeerId) {
+    /// Returns the origin in its on-disk form.
+    pub(super) fn stored_origin(&self) -> Origin {
+        Origin { age: self.created_at, ..self.origin.clone() }
+    }
+
+    pub(super) fn announce(&mut self) {
+        self.must_announce = true;
+        self.reset_backoff();
+    }
+
+    pub(super) fn reset_backoff(&mut self) {
+        self.retries = Retries::default();
+    }
+
+    pub(super) fn on_unlisted(&mut self, peer: PeerId) {
         self.unlisted = Some(peer);
     }
 }
@@ -98,7 +150,7 @@ impl Kv {
             self.apply(cx, Input::FellBehind);
             self.catch_up.gate_readiness();
         } else {
-            (self.origin.id, self.discovery.has_joined) = (0, true);
+            (self.discovery.origin.id, self.discovery.has_joined) = (0, true);
             self.replicas.clear();
             self.apply(cx, Input::JoinedCluster);
         }
@@ -112,34 +164,34 @@ impl Kv {
     }
 
     /// Returns `true` if the store holds a tombstone or any key that is not a shared key.
-    pub(crate) fn has_data(&self) -> bool {
+    pub(super) fn has_data(&self) -> bool {
         self.table().len() > self.table().shared().0 || self.table().tombstones() > 0
     }
 
     fn own_origin(&self, now: Time) -> Origin {
         // A bootstrapping node reports that data exists, even before the first entry has arrived.
         let filled = self.has_data() || self.state() == SyncState::Bootstrapping;
-        let age = match self.origin.id {
+        let age = match self.discovery.origin.id {
             0 => {
                 Some(now.since(self.sync.since())).filter(|age| *age < PREFER_ESTABLISHED).unwrap_or_default().as_millis() as u64
             }
-            _ => self.millis(now).saturating_sub(self.created_at),
+            _ => self.millis(now).saturating_sub(self.discovery.created_at),
         };
-        Origin { age, filled, whole: self.state().is_readable(), ..self.origin.clone() }
+        Origin { age, filled, whole: self.state().is_readable(), ..self.discovery.origin.clone() }
     }
 
     /// Starts a handshake. A node without a database sends, as its age, how long it has been searching.
-    pub(crate) fn send_handshake(&self, cx: Cx<'_, '_>, peer: PeerId) {
+    pub(super) fn send_handshake(&self, cx: Cx<'_, '_>, peer: PeerId) {
         cx.send(peer, Message::Meet(self.own_origin(cx.now), true));
     }
 
-    pub(crate) fn on_handshake(&mut self, cx: Cx<'_, '_>, peer: PeerId, theirs: &Origin, is_request: bool) {
+    pub(super) fn on_handshake(&mut self, cx: Cx<'_, '_>, peer: PeerId, theirs: &Origin, is_request: bool) {
         if is_request && theirs.id != 0 && self.state() == SyncState::Discovering {
             // Only a reply takes this node's start time into account.
             return self.send_handshake(cx, peer);
         }
         self.classify(cx, peer, theirs);
-        if !theirs.whole && theirs.id == self.origin.id && mutant("whole by one that is not") {
+        if !theirs.whole && theirs.id == self.discovery.origin.id && mutant("whole by one that is not") {
             self.apply(cx, Input::TransferVerified);
         }
         if is_request {
@@ -219,8 +271,8 @@ impl Kv {
     }
 
     fn set_origin(&mut self, now: Time, origin: Origin) {
-        self.created_at = self.millis(now).saturating_sub(origin.age);
-        self.origin = origin;
+        self.discovery.created_at = self.millis(now).saturating_sub(origin.age);
+        self.discovery.origin = origin;
         self.saver.save_metadata();
         self.replicas.clear();
         self.discovery.announce();
@@ -228,24 +280,19 @@ impl Kv {
     }
 
     fn create_if_missing(&mut self, cx: Cx<'_, '_>) {
-        if self.origin.id == 0 {
-            self.set_origin(cx.now, Origin { id: cx.rng.bits().max(1), age: 0, ..self.origin.clone() });
+        if self.discovery.origin.id == 0 {
+            self.set_origin(cx.now, Origin { id: cx.rng.bits().max(1), age: 0, ..self.discovery.origin.clone() });
             (self.discovery.adopted_at, self.discovery.provisional) = (None, cx.peers.is_empty());
         }
     }
 
-    /// Returns `true` if every peer has completed a handshake.
-    pub(crate) fn all_replied(&self) -> bool {
-        self.replicas.len() >= self.peer_count
-    }
-
     /// Returns the condition, if any, that keeps a new node from concluding that it is among the first of its cluster.
-    pub(crate) fn obstacle(&self) -> Option<Awaiting> {
+    pub(super) fn obstacle(&self) -> Option<Awaiting> {
         if self.discovery.awaiting_seeds {
             Some(Awaiting::Seeds)
-        } else if self.outlook.failed_members {
+        } else if self.replicas.outlook().failed_members {
             Some(Awaiting::FailedMembers)
-        } else if self.outlook.joining || self.outlook.unknown_members || !self.all_replied() {
+        } else if self.replicas.outlook().joining || self.replicas.outlook().unknown_members || !self.replicas.all_replied() {
             Some(Awaiting::Members)
         } else {
             self.replicas.having(|role| role != Role::New).next().map(|_| Awaiting::Donor)
@@ -254,14 +301,14 @@ impl Kv {
 
     /// Adopts an empty database or creates one, once the members have confirmed that there is no data to copy. Returns the next
     /// deadline.
-    pub(crate) fn discover(&mut self, cx: Cx<'_, '_>) -> Option<Time> {
+    pub(super) fn discover(&mut self, cx: Cx<'_, '_>) -> Option<Time> {
         if let Some((offer, first)) = self.discovery.offer.clone() {
             let count = |role: Role| self.replicas.having(move |other| other == role).count();
-            let unanimous = self.all_replied() && count(Role::Unsettled) == 0;
+            let unanimous = self.replicas.all_replied() && count(Role::Unsettled) == 0;
             if !unanimous && count(Role::Empty) < WITNESSES {
                 return None;
             }
-            if self.outlook.unknown_members && cx.now < first + ANNOUNCEMENT_GRACE {
+            if self.replicas.outlook().unknown_members && cx.now < first + ANNOUNCEMENT_GRACE {
                 return Some(first + ANNOUNCEMENT_GRACE);
             }
             self.set_origin(cx.now, offer);
@@ -286,7 +333,7 @@ impl Kv {
     }
 
     /// Sends this node's origin to all peers if it has changed during the turn.
-    pub(crate) fn announce(&mut self, cx: Cx<'_, '_>) {
+    pub(super) fn announce(&mut self, cx: Cx<'_, '_>) {
         if std::mem::take(&mut self.discovery.must_announce) {
             let origin = self.own_origin(cx.now);
             for i in 0..cx.peers.len() {
@@ -296,11 +343,9 @@ impl Kv {
     }
 
     /// Repeats the handshake with peers that are not yet replicas with a complete copy.
-    pub(crate) fn retry_handshakes(&mut self, cx: Cx<'_, '_>) {
+    pub(super) fn retry_handshakes(&mut self, cx: Cx<'_, '_>) {
         let limit = if self.state().is_readable() { MAX_BACKOFF } else { MAX_BACKOFF_UNSYNCED };
-        self.discovery.quiet_ticks += 1;
-        let ticks = self.discovery.quiet_ticks;
-        if !ticks.is_power_of_two() && !ticks.is_multiple_of(limit) {
+        if !self.discovery.retries.tick(limit) {
             return;
         }
         let is_settled = |peer: &PeerId| self.replicas.is_active(*peer) && self.replicas.is_readable(*peer);

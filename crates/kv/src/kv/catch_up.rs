@@ -2,9 +2,9 @@
 //!
 //! Anti-entropy moves the data. This module probes a few readable replicas until every key range has matched each of them.
 
+use super::discovery::{ANNOUNCEMENT_GRACE, WITNESSES};
+use super::{Cx, Kv};
 use crate::compare::{self, PROBE_INTERVAL, Ranges};
-use crate::discovery::{ANNOUNCEMENT_GRACE, WITNESSES};
-use crate::kv::{Cx, Kv};
 use crate::replicas::choose;
 use crate::sync::Input;
 use bruit_proto::{Duration, PeerId, Time};
@@ -15,7 +15,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Progress of a replica that is catching up.
 #[derive(Debug, Default)]
-pub(crate) struct CatchUp {
+pub(super) struct CatchUp {
     /// The peers that are probed, and the ranges that have matched each.
     witnesses: Vec<(PeerId, Ranges)>,
     /// When probing began; `None` while there is no witness.
@@ -26,15 +26,15 @@ pub(crate) struct CatchUp {
 }
 
 impl CatchUp {
-    pub(crate) fn gate_readiness(&mut self) {
+    pub(super) fn gate_readiness(&mut self) {
         self.gates_readiness = true;
     }
 
-    pub(crate) fn gates_readiness(&self) -> bool {
+    pub(super) fn gates_readiness(&self) -> bool {
         self.gates_readiness
     }
 
-    pub(crate) fn on_match(&mut self, peer: PeerId, ranges: Ranges) {
+    pub(super) fn on_match(&mut self, peer: PeerId, ranges: Ranges) {
         if let Some((_, matched)) = self.witnesses.iter_mut().find(|(witness, _)| *witness == peer) {
             matched.add(ranges);
         }
@@ -43,21 +43,17 @@ impl CatchUp {
 
 impl Kv {
     /// Returns `true` if no live member can have writes that this node lacks.
-    pub(crate) fn has_no_catch_up_source(&self) -> bool {
-        self.replicas.readable().next().is_none() && self.knows_all_members()
-    }
-
-    fn knows_all_members(&self) -> bool {
-        self.all_replied() && !self.outlook.unknown_members && !self.outlook.joining
+    pub(super) fn has_no_catch_up_source(&self) -> bool {
+        self.replicas.readable().next().is_none() && self.replicas.knows_all_members()
     }
 
     /// Probes the witnesses and completes the catch-up once they match. Returns the next deadline.
-    pub(crate) fn advance_catch_up(&mut self, cx: Cx<'_, '_>) -> Option<Time> {
+    pub(super) fn advance_catch_up(&mut self, cx: Cx<'_, '_>) -> Option<Time> {
         self.choose_witnesses(cx);
         if self.catch_up.witnesses.is_empty() {
             self.catch_up.probing_since = None;
             let is_only_replica = self.has_no_catch_up_source()
-                && !(self.outlook.failed_members || self.is_awaiting_seeds() || self.repair.is_fetching());
+                && !(self.replicas.outlook().failed_members || self.is_awaiting_seeds() || self.repair.is_fetching());
             if is_only_replica {
                 self.apply(cx, Input::CaughtUp);
             }
@@ -66,7 +62,7 @@ impl Kv {
         let elapsed = cx.now.since(*self.catch_up.probing_since.get_or_insert(cx.now));
         let witnesses = &self.catch_up.witnesses;
         let matched = witnesses.iter().filter(|(_, ranges)| ranges.is_all()).count();
-        let has_enough = witnesses.len() == WITNESSES || self.knows_all_members() || elapsed >= ANNOUNCEMENT_GRACE;
+        let has_enough = witnesses.len() == WITNESSES || self.replicas.knows_all_members() || elapsed >= ANNOUNCEMENT_GRACE;
         // A witness that never matches may be behind itself, or unreachable from here.
         let settles_for_fewer = matched > 0 && elapsed >= PROBE_TIMEOUT && !self.repair.is_fetching();
         if (matched == witnesses.len() && has_enough) || settles_for_fewer {
