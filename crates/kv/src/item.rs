@@ -35,6 +35,43 @@ impl Item {
         }
     }
 
+    /// Returns the value, which is empty for a tombstone.
+    pub(crate) fn value(&self) -> &[u8] {
+        match self {
+            Item::Value(row) => row.value(),
+            Item::Gone(..) => &[],
+        }
+    }
+
+    /// Encodes everything that precedes the bytes of the [value](Item::value).
+    pub(crate) fn encode_head(&self, out: &mut Vec<u8>) {
+        let mut put_header = |flags: u8, version: Version| {
+            out.push(flags);
+            out.extend_from_slice(&version.at.0.to_be_bytes());
+            out.extend_from_slice(&version.by.0.to_be_bytes());
+        };
+        match self {
+            Item::Value(row) => {
+                let lifetime = row.lifetime();
+                put_header(if lifetime.is_some() { HAS_TTL } else { 0 }, row.version());
+                if let Some(Lifetime { until, horizon }) = lifetime {
+                    put_varint(out, until);
+                    // Offset by one, so that `NEVER` wraps to zero and has the shortest encoding.
+                    put_varint(out, horizon.wrapping_add(1));
+                }
+                put_bytes(out, row.key_bytes());
+                put_varint(out, row.value().len() as u64);
+            }
+            Item::Gone(hash, tombstone) => {
+                put_header(TOMBSTONE | if tombstone.until.is_some() { HAS_TTL } else { 0 }, tombstone.stamp);
+                if let Some(until) = tombstone.until {
+                    put_varint(out, until);
+                }
+                hash.encode(out);
+            }
+        }
+    }
+
     /// Returns a received item's remaining TTL in milliseconds: zero for a tombstone, `u64::MAX` for a value without a TTL.
     pub(crate) fn remaining(&self) -> u64 {
         match self {
@@ -60,31 +97,8 @@ const HAS_TTL: u8 = 2;
 /// length-prefixed key and value, a tombstone with the key hash.
 impl Wire for Item {
     fn encode(&self, out: &mut Vec<u8>) {
-        let mut put_header = |flags: u8, version: Version| {
-            out.push(flags);
-            out.extend_from_slice(&version.at.0.to_be_bytes());
-            out.extend_from_slice(&version.by.0.to_be_bytes());
-        };
-        match self {
-            Item::Value(row) => {
-                let lifetime = row.lifetime();
-                put_header(if lifetime.is_some() { HAS_TTL } else { 0 }, row.version());
-                if let Some(Lifetime { until, horizon }) = lifetime {
-                    put_varint(out, until);
-                    // Offset by one, so that `NEVER` wraps to zero and has the shortest encoding.
-                    put_varint(out, horizon.wrapping_add(1));
-                }
-                put_bytes(out, row.key_bytes());
-                put_bytes(out, row.value());
-            }
-            Item::Gone(hash, tombstone) => {
-                put_header(TOMBSTONE | if tombstone.until.is_some() { HAS_TTL } else { 0 }, tombstone.stamp);
-                if let Some(until) = tombstone.until {
-                    put_varint(out, until);
-                }
-                hash.encode(out);
-            }
-        }
+        self.encode_head(out);
+        out.extend_from_slice(self.value());
     }
 
     fn decode(input: &mut Reader<'_>) -> Result<Item, Malformed> {

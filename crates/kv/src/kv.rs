@@ -249,6 +249,29 @@ impl Kv {
         });
     }
 
+    fn dispatch(&mut self, cx: Cx<'_, '_>, from: From, message: Message) {
+        let sender = from.peer.filter(|peer| *peer != self.me);
+        let peer = sender.filter(|peer| cx.peers.is_member(*peer));
+        self.table_mut().set_sender(peer);
+        let replica = peer.filter(|peer| self.replicas.is_active(*peer));
+        match (message, peer, replica) {
+            (Message::Meet(theirs, is_request), Some(peer), _) => self.on_handshake(cx, peer, &theirs, is_request),
+            (Message::Tell(root, last, items), _, Some(_)) => self.on_updates(cx, root, last, items),
+            (Message::Have(id, versions), _, Some(peer)) => self.on_ack_request(cx.now, peer, id, versions),
+            (Message::Kept(id, disk), _, Some(peer)) => {
+                self.acks.on_ack(peer, id, disk);
+                self.on_handover_ack(cx, peer, id);
+            }
+            (Message::Repair(message), ..) => self.on_repair(cx, from, peer, message),
+            (message, ..) => {
+                self.counters.strangers += 1;
+                if let (Message::Meet(..), Some(sender)) = (message, sender) {
+                    self.discovery.on_unlisted(sender);
+                }
+            }
+        }
+    }
+
     fn on_repair(&mut self, cx: Cx<'_, '_>, from: From, peer: Option<PeerId>, message: antientropy::Message<KeyHash, Item>) {
         // An open stream is read to its end even if failure detection drops the peer meanwhile; otherwise it would have gaps.
         let is_open = from.path.stream().is_some_and(|stream| self.repair.has_stream(stream));
@@ -389,25 +412,8 @@ impl Protocol for Kv {
 
     fn on_message(&mut self, cx: &mut Context<'_, Self>, from: From, message: Message) {
         self.expire(cx);
-        let sender = from.peer.filter(|peer| *peer != self.me);
-        let peer = sender.filter(|peer| cx.peers.is_member(*peer));
-        self.table_mut().set_sender(peer);
-        let replica = peer.filter(|peer| self.replicas.is_active(*peer));
-        match (message, peer, replica) {
-            (Message::Meet(theirs, is_request), Some(peer), _) => self.on_handshake(cx, peer, &theirs, is_request),
-            (Message::Tell(root, last, items), _, Some(_)) => self.on_updates(root, last, items),
-            (Message::Have(id, versions), _, Some(peer)) => self.on_ack_request(cx.now, peer, id, versions),
-            (Message::Kept(id, disk), _, Some(peer)) => {
-                self.acks.on_ack(peer, id, disk);
-                self.on_handover_ack(cx, peer, id);
-            }
-            (Message::Repair(message), ..) => self.on_repair(cx, from, peer, message),
-            (message, ..) => {
-                self.counters.strangers += 1;
-                if let (Message::Meet(..), Some(sender)) = (message, sender) {
-                    self.discovery.on_unlisted(sender);
-                }
-            }
+        if let Some(message) = self.reassemble(cx, from, message) {
+            self.dispatch(cx, from, message);
         }
         self.flush(cx);
     }
@@ -445,6 +451,7 @@ impl Protocol for Kv {
     fn on_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, event: StreamEvent) {
         self.expire(cx);
         self.wiring.stream(stream, event);
+        self.on_push_stream(cx, stream, event);
         self.in_repair(cx, |repair, cx| repair.on_stream(cx, stream, event));
         self.flush(cx);
     }
@@ -469,7 +476,8 @@ impl Protocol for Kv {
     }
 
     fn fill(&mut self, cx: &mut Context<'_, Self>, to: Outlet, room: &mut Room<'_, Message>) {
-        if let Outlet::Stream(_) = to {
+        if let Outlet::Stream(stream) = to {
+            self.fill_push_stream(cx.now, stream, room);
             room.with_part::<InRepair, _>(|room| self.in_repair(cx, |repair, cx| repair.fill(cx, to, room)));
         }
     }

@@ -4,7 +4,7 @@
 //! write wins, on the [`Version`] of a hybrid logical clock.
 //!
 //! 1. **A write** is acknowledged when it is on the local disk and on as many other replicas as requested (`write`, `acks`).
-//! 2. **Updates** travel down a broadcast tree, batched into packets (`replicate`).
+//! 2. **Updates** travel down a broadcast tree, batched into packets (`replicate`) or, if they are large, on streams (`push`).
 //! 3. **Anti-entropy** repairs what the tree missed: [`bruit_antientropy`].
 //! 4. **Tombstones are permanent**, 64 bytes each, so a node may be away for any time and an old backup does no harm. A key whose
 //!    values all had a TTL needs none once the last has expired (`expiry`).
@@ -28,6 +28,8 @@ mod kv;
 mod message;
 mod origin;
 mod outbox;
+mod push;
+mod reassembly;
 mod refused;
 mod replicas;
 mod row;

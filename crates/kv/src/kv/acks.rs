@@ -5,10 +5,10 @@
 
 use super::{Cx, Event, Kv};
 use crate::item::KeyVersion;
-use crate::message::Message;
+use crate::message::{Message, REVISION};
 use crate::replicas::choose;
 use crate::table::Table;
-use bruit_kit::Set;
+use bruit_kit::{Segment, Set};
 use bruit_proto::{Context, Duration, PeerId, Time, mutant};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -47,6 +47,15 @@ impl Durability {
     }
 }
 
+/// The reason why the tree may not deliver a write promptly to a peer that is asked to acknowledge it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Bulk {
+    /// Some items exceed a packet, and the tree does not carry those to peers of wire revision 1.
+    LargeItems,
+    /// The write takes too many datagrams to arrive reliably.
+    Burst,
+}
+
 /// A write whose caller is waiting.
 #[derive(Debug)]
 pub(super) struct PendingWrite {
@@ -62,8 +71,9 @@ pub(super) struct PendingWrite {
     requests: Vec<Vec<KeyVersion>>,
     /// The requests that each peer has answered.
     answered: BTreeMap<PeerId, BTreeSet<usize>>,
-    /// The data is too large to arrive reliably in datagrams, and has not been sent by stream yet.
-    needs_stream: bool,
+    /// Whether requests have been sent.
+    has_asked: bool,
+    bulk: Option<Bulk>,
     /// The peers to stream the write to as soon as a stream is free.
     stream_to: Vec<PeerId>,
     deadline: Time,
@@ -80,15 +90,16 @@ impl PendingWrite {
             wanted: ack.nodes,
             requests,
             answered: BTreeMap::new(),
-            needs_stream: false,
+            has_asked: false,
+            bulk: None,
             stream_to: Vec::new(),
             deadline: now + ack.within,
             retry_at: now,
         }
     }
 
-    pub(super) fn by_stream(self, needs_stream: bool) -> PendingWrite {
-        PendingWrite { needs_stream, ..self }
+    pub(super) fn with_bulk(self, bulk: Option<Bulk>) -> PendingWrite {
+        PendingWrite { bulk, ..self }
     }
 
     fn is_done(&self) -> bool {
@@ -114,21 +125,21 @@ impl PendingWrite {
         }
     }
 
-    /// Sends the unanswered requests, and returns their recipients.
-    fn send_requests(&mut self, cx: Cx<'_, '_>, replicas: &[PeerId]) -> Vec<PeerId> {
-        self.retry_at = cx.now + RETRY_INTERVAL;
+    /// Chooses the peers to send the unanswered requests to.
+    fn choose_peers(&self, cx: Cx<'_, '_>, replicas: &[PeerId]) -> Vec<PeerId> {
         // Peers that have answered in part come first. One extra peer is contacted in case another is slow.
         let partial = self.answered.iter().filter(|(_, answered)| answered.len() < self.requests.len());
         let mut peers: Vec<PeerId> = partial.map(|(peer, _)| *peer).take(self.missing() as usize).collect();
         let skip = |peer| peers.contains(&peer) || self.answered.get(&peer).is_some_and(|all| all.len() == self.requests.len());
         peers.extend(choose(cx.rng, replicas, (self.missing() as usize).saturating_add(1) - peers.len(), skip));
-        for peer in &peers {
-            let is_answered = |index: &usize| self.answered.get(peer).is_some_and(|answered| answered.contains(index));
-            for index in (0..self.requests.len()).filter(|index| !is_answered(index)) {
-                cx.send(*peer, Message::Have(self.id.wrapping_add(index as u32), self.requests[index].clone()));
-            }
-        }
         peers
+    }
+
+    /// Returns the requests that `peer` has not answered.
+    fn unanswered(&self, peer: PeerId) -> impl Iterator<Item = Message> {
+        let answered = self.answered.get(&peer);
+        let requests = self.requests.iter().enumerate().filter(move |(index, _)| answered.is_none_or(|all| !all.contains(index)));
+        requests.map(|(index, versions)| Message::Have(self.id.wrapping_add(index as u32), versions.clone()))
     }
 }
 
@@ -273,15 +284,33 @@ impl Kv {
         }
         for write in &mut writes {
             if write.missing() > 0 && now >= write.retry_at {
-                let peers = write.send_requests(cx, self.replicas.active());
-                if !peers.is_empty() && std::mem::take(&mut write.needs_stream) {
-                    write.stream_to = peers;
-                    self.postpone_sync(now);
-                }
+                self.send_requests(cx, write);
             }
             let versions = || write.requests.iter().flatten().copied();
             write.stream_to.retain(|peer| !self.in_repair(cx, |repair, cx| repair.push(cx, *peer, versions())));
         }
         self.acks.writes = writes;
+    }
+
+    fn send_requests(&mut self, cx: Cx<'_, '_>, write: &mut PendingWrite) {
+        write.retry_at = cx.now + RETRY_INTERVAL;
+        // This node's children in the tree receive the write first.
+        let children = if write.has_asked { Vec::new() } else { self.children(self.me, Segment::ALL, self.me) };
+        let children: Vec<PeerId> = children.into_iter().map(|(child, _)| child).collect();
+        let mut peers =
+            write.choose_peers(cx, if children.len() > write.missing() as usize { &children } else { self.replicas() });
+        for peer in &peers {
+            for request in write.unanswered(*peer) {
+                cx.send(*peer, request);
+            }
+        }
+        if peers.is_empty() || std::mem::replace(&mut write.has_asked, true) {
+            return;
+        }
+        peers.retain(|peer| write.bulk.is_some_and(|bulk| bulk == Bulk::Burst || !cx.peers.supports(*peer, REVISION)));
+        if !peers.is_empty() {
+            self.postpone_sync(cx.now);
+        }
+        write.stream_to = peers;
     }
 }

@@ -1,11 +1,18 @@
-//! Pushing updates: small ones down a broadcast tree, large ones by starting anti-entropy early.
+//! Pushing updates down a broadcast tree: small ones in datagrams, large ones on streams.
+//!
+//! Peers of wire revision 1 accept no such streams. They are skipped in the tree, and get large entries from an early run of
+//! anti-entropy.
 
 use super::{Cx, Kv};
 use crate::item::{Item, KeyVersion};
-use crate::message::{Message, UPDATE_OVERHEAD};
+use crate::message::{Message, REVISION, UPDATE_OVERHEAD};
 use crate::outbox::Outbox;
+use crate::push::{END, Push, PushStreams};
+use crate::reassembly::{Progress, Reassembly};
+use bruit_antientropy as antientropy;
 use bruit_kit::{Segment, Set, SpanningTree};
-use bruit_proto::{Duration, PeerId, Peers, Sorted, Time, Wire};
+use bruit_proto::{Duration, Origin, PeerId, Peers, Room, Sorted, StreamEvent, StreamId, Time, Wire};
+use std::collections::BTreeSet;
 
 /// The number of replicas that a node with a new large entry compares with.
 const SYNC_FAN_OUT: u32 = 3;
@@ -16,6 +23,8 @@ const MIN_SYNC_INTERVAL: Duration = Duration::from_millis(50);
 #[derive(Debug, Default)]
 pub(super) struct Dissemination {
     outbox: Outbox,
+    streams: PushStreams,
+    reassembly: Reassembly,
     early_sync: EarlySync,
 }
 
@@ -28,20 +37,29 @@ impl Dissemination {
 /// A request for anti-entropy outside its regular cycle.
 #[derive(Debug, Default)]
 struct EarlySync {
-    requested: bool,
+    /// Whether any replica may lack a large entry.
+    with_any: bool,
+    /// The replicas that a large entry could not be pushed to.
+    skipped: BTreeSet<PeerId>,
     not_before: Time,
 }
 
 impl Kv {
-    pub(super) fn fits_in_packet(&self, item: &Item) -> bool {
+    fn fits_in_packet(&self, item: &Item) -> bool {
         item.size() + UPDATE_OVERHEAD <= self.config.repair.packet
     }
 
+    /// Returns the children of `holder` in a segment of the tree of `root`, each with its own segment.
+    pub(super) fn children(&self, root: PeerId, segment: Segment, holder: PeerId) -> Vec<(PeerId, Segment)> {
+        SpanningTree { peers: &Sorted(self.replicas()), me: self.me, root, fan_out: self.config.fan_out }
+            .children(segment, holder)
+    }
+
     /// Queues a version for the replicas in a segment of the tree. Returns its size, or `None` if it needs a stream.
-    pub(super) fn publish(&mut self, root: PeerId, segment: Segment, version: KeyVersion) -> Option<usize> {
+    pub(super) fn publish(&mut self, cx: Cx<'_, '_>, root: PeerId, segment: Segment, version: KeyVersion) -> Option<usize> {
         let Some(item) = self.table().get(version) else { return Some(0) };
         if !self.fits_in_packet(&item) {
-            self.dissemination.early_sync.requested = true;
+            self.push_below(cx, self.me, Push { root, segment, version });
             return None;
         }
         let size = item.size();
@@ -49,9 +67,22 @@ impl Kv {
         Some(size)
     }
 
+    /// Queues a large entry for the children of `holder`: this node, or a descendant that cannot relay it.
+    fn push_below(&mut self, cx: Cx<'_, '_>, holder: PeerId, push: Push) {
+        let mut children = self.children(push.root, push.segment, holder);
+        while let Some((child, segment)) = children.pop() {
+            if cx.peers.supports(child, REVISION) {
+                self.counters.dropped += u64::from(!self.dissemination.streams.add(child, Push { segment, ..push }));
+            } else {
+                self.dissemination.early_sync.skipped.insert(child);
+                children.extend(self.children(push.root, segment, child));
+            }
+        }
+    }
+
     /// Stores a replica's updates and relays them to the segment from this node up to `last`.
-    pub(super) fn on_updates(&mut self, root: PeerId, last: PeerId, items: Vec<Item>) {
-        let ring = SpanningTree { peers: &Sorted(self.replicas.active()), me: self.me, root, fan_out: self.config.fan_out };
+    pub(super) fn on_updates(&mut self, cx: Cx<'_, '_>, root: PeerId, last: PeerId, items: Vec<Item>) {
+        let ring = SpanningTree { peers: &Sorted(self.replicas()), me: self.me, root, fan_out: self.config.fan_out };
         let below = Segment::between(ring.offset(self.me), last.0.wrapping_sub(root.0));
         let below = below.filter(|segment| ring.descendants(*segment, self.me).next().is_some());
         for item in items {
@@ -66,17 +97,59 @@ impl Kv {
             }
             // A duplicate is relayed too, since the subtree may lack it. A superseded version is not: its successor is.
             if let Some(segment) = below {
-                self.publish(root, segment, version);
+                self.publish(cx, root, segment, version);
             }
         }
     }
 
-    /// Handles a new entry from anti-entropy. The tree does not carry large entries, so they are propagated by an early sync.
+    /// Consumes the messages that frame pushed items on a stream. Returns an update that they complete, or any other message.
+    pub(super) fn reassemble(&mut self, cx: Cx<'_, '_>, from: Origin, message: Message) -> Option<Message> {
+        let Some(stream) = from.path.stream().filter(|stream| !self.repair.has_stream(*stream)) else { return Some(message) };
+        let reassembly = &mut self.dissemination.reassembly;
+        match message {
+            Message::Tell(root, last, items) if items.is_empty() => reassembly.start(stream, root, last, cx.now),
+            Message::Repair(antientropy::Message::Piece { at, size, bytes }) if reassembly.expects(stream) => {
+                match reassembly.add(stream, at as usize, size as usize, &bytes, cx.now) {
+                    Ok(Progress::Incomplete) => {}
+                    Ok(Progress::Skipped) => self.counters.dropped += 1,
+                    Ok(Progress::Complete(update, transit)) => {
+                        self.table_mut().transit = transit.as_millis() as u64;
+                        return Some(update);
+                    }
+                    Err(reason) => cx.reject(from, reason),
+                }
+            }
+            message if message == END => cx.close(stream),
+            message => return Some(message),
+        }
+        None
+    }
+
+    /// Handles a change of any stream. If a child's stream fails, this node serves the child's subtree.
+    pub(super) fn on_push_stream(&mut self, cx: Cx<'_, '_>, stream: StreamId, event: StreamEvent) {
+        if event == StreamEvent::Opened {
+            return self.dissemination.streams.on_opened(stream, cx.now);
+        }
+        self.dissemination.reassembly.on_closed(stream);
+        for (child, push) in self.dissemination.streams.on_closed(stream) {
+            self.push_below(cx, child, push);
+        }
+    }
+
+    pub(super) fn fill_push_stream(&mut self, now: Time, stream: StreamId, room: &mut Room<'_, Message>) {
+        self.counters.told += self.dissemination.streams.fill(now, stream, self.repair.ledger(), &self.replicas, room);
+    }
+
+    /// Handles a new entry from anti-entropy. The tree has missed this node, so it may have missed others.
     pub(super) fn on_repaired(&mut self, item: &Item) {
-        self.dissemination.early_sync.requested |= !self.fits_in_packet(item);
+        self.dissemination.early_sync.with_any |= !self.fits_in_packet(item);
     }
 
     pub(super) fn send_updates(&mut self, cx: Cx<'_, '_>) {
+        for (child, push) in self.dissemination.streams.take_undeliverable(&self.replicas) {
+            self.push_below(cx, child, push);
+        }
+        self.dissemination.streams.advance(cx, &self.replicas);
         if self.dissemination.outbox.next_send().is_none_or(|at| cx.now < at) {
             return;
         }
@@ -91,24 +164,28 @@ impl Kv {
 
     /// Gives entries that were just pushed by stream time to arrive, so that a comparison does not send them again.
     pub(super) fn postpone_sync(&mut self, now: Time) {
-        if self.dissemination.early_sync.not_before <= now {
-            self.dissemination.early_sync.not_before = now + MIN_SYNC_INTERVAL;
+        let not_before = &mut self.dissemination.early_sync.not_before;
+        if *not_before <= now {
+            *not_before = now + MIN_SYNC_INTERVAL;
         }
     }
 
     /// Starts a requested early sync if the minimum interval has passed. Otherwise returns when it will have.
     pub(super) fn run_requested_sync(&mut self, cx: Cx<'_, '_>) -> Option<Time> {
-        if !self.dissemination.early_sync.requested {
+        let sync = &mut self.dissemination.early_sync;
+        if !sync.with_any && sync.skipped.is_empty() {
             return None;
         }
-        if cx.now < self.dissemination.early_sync.not_before {
-            return Some(self.dissemination.early_sync.not_before);
+        if cx.now < sync.not_before {
+            return Some(sync.not_before);
         }
-        self.dissemination.early_sync = EarlySync { requested: false, not_before: cx.now + MIN_SYNC_INTERVAL };
+        let sync = std::mem::replace(sync, EarlySync { not_before: cx.now + MIN_SYNC_INTERVAL, ..EarlySync::default() });
         // Entries that arrive in a full transfer are not new to the other replicas.
         if !self.repair.is_fetching() {
-            let mut peers = Vec::new();
-            Sorted(self.replicas.active()).pick(cx.rng, SYNC_FAN_OUT, &|_| false, &mut peers);
+            let is_wanted = |peer: &PeerId| sync.with_any || sync.skipped.contains(peer);
+            let (candidates, mut peers): (Vec<_>, _) =
+                (self.replicas.active().iter().copied().filter(is_wanted).collect(), Vec::new());
+            Sorted(&candidates).pick(cx.rng, SYNC_FAN_OUT, &|_| false, &mut peers);
             for peer in peers {
                 self.in_repair(cx, |repair, cx| repair.begin(cx, peer));
             }

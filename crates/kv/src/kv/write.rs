@@ -1,6 +1,6 @@
 //! Validating and applying local writes.
 
-use super::acks::{PendingWrite, versions_per_request};
+use super::acks::{Bulk, PendingWrite, versions_per_request};
 use super::{Cx, Kv};
 use crate::item::{Gone, Item, is_valid_key};
 use crate::key_hash::KeyHash;
@@ -114,7 +114,7 @@ impl Kv {
                 // Publish local writes only. Other writers publish their own, and anti-entropy covers the rest.
                 if version.by == self.me {
                     self.counters.written += 1;
-                    self.publish(self.me, Segment::ALL, key_version);
+                    self.publish(cx, self.me, Segment::ALL, key_version);
                 }
             } else {
                 newer.extend(self.table().last_write(&key).filter(|local| local.stamp != version));
@@ -130,7 +130,7 @@ impl Kv {
         let replaced = mutations.iter().filter_map(|mutation| self.table().version_of(KeyHash::of(&mutation.key)));
         let replaced = replaced.map(|version| version.at).max().unwrap_or_default();
         let version = Version { at: self.table_mut().clock.next(replaced), by: self.me };
-        let (mut versions, mut position, mut burst) = (Vec::new(), 0, Some(0));
+        let (mut versions, mut position, mut burst, mut bulk) = (Vec::new(), 0, 0, None);
         for mutation in mutations {
             let ttl = mutation.ttl.map(|ttl| ttl.as_millis() as u64);
             let (key_version, at) = match &mutation.value {
@@ -139,7 +139,10 @@ impl Kv {
             };
             position = position.max(at);
             versions.push(key_version);
-            burst = self.publish(self.me, Segment::ALL, key_version).zip(burst).map(|(size, sum)| size + sum);
+            match self.publish(cx, self.me, Segment::ALL, key_version) {
+                Some(size) => burst += size,
+                None => bulk = Some(Bulk::LargeItems),
+            }
         }
         self.table_mut().unsaved.tie(versions.iter().map(|version| version.key));
         self.counters.written += mutations.len() as u64;
@@ -147,8 +150,8 @@ impl Kv {
         let requests: Vec<_> = versions.chunks(versions_per_request(self.config.repair.packet)).map(<[_]>::to_vec).collect();
         let id = self.acks.take_ids(requests.len());
         let ack = ack.unwrap_or(Ack { nodes: 1, within: DISK_TIMEOUT });
-        let needs_stream = burst.is_none_or(|bytes| bytes > MAX_DATAGRAM_BURST);
-        self.acks.add(PendingWrite::new(id, position, requests, cx.now, ack).by_stream(needs_stream));
+        let bulk = if burst > MAX_DATAGRAM_BURST { Some(Bulk::Burst) } else { bulk };
+        self.acks.add(PendingWrite::new(id, position, requests, cx.now, ack).with_bulk(bulk));
         Ok(Accepted { id, stamp: version })
     }
 
