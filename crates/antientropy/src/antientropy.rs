@@ -151,6 +151,11 @@ where
         });
     }
 
+    /// Runs an exchange in each of the next few cycles, even if the data is unchanged and has matched a peer's.
+    pub fn resume_full_rate(&mut self) {
+        self.pace.resume();
+    }
+
     /// Starts a cycle's exchange. If exchanges are frequent and rarely find a difference, a checksum precedes the larger sketch.
     fn compare(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
         if self.config.rest == 1 || self.config.compare != Compare::Sketch {

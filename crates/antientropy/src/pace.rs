@@ -26,6 +26,11 @@ impl Pace {
         (self.steady, self.agreed) = (0, None);
     }
 
+    /// Returns to the full rate for [`ACTIVE_CYCLES`], without waiting for another match afterwards.
+    pub(crate) fn resume(&mut self) {
+        self.steady = 0;
+    }
+
     /// Starts a cycle, and returns `true` if it should have an exchange.
     pub(crate) fn next(&mut self, sum: u64, rest: u32) -> bool {
         self.steady = if self.sum == sum { self.steady.saturating_add(1) } else { 0 };
@@ -49,6 +54,8 @@ mod tests {
         pace.agreed(false, 8);
         assert_eq!(count(&mut pace, 8), 60, "a partial match does not count");
         pace.agreed(true, 8);
+        pace.resume();
+        assert_eq!(count(&mut pace, 8), 6);
         pace.wake();
         assert_eq!(count(&mut pace, 8), 60);
     }

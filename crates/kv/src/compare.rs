@@ -50,6 +50,11 @@ pub(crate) fn probe(table: &Table) -> Message {
     Message::Repair(Repair::Check { flow: PROBE, how: NextMethod::Merkle, upto: Position::EDGE, sum: !table.checksum() })
 }
 
+/// Returns `true` if `message` opens an exchange with the checksum that `table` has too, so that it causes no reply.
+pub(crate) fn is_matching_check(table: &Table, message: &Repair) -> bool {
+    matches!(message, Repair::Check { upto: Position::EDGE, sum, .. } if *sum == table.checksum())
+}
+
 /// Returns the ranges that match, if `message` is the reply to a probe.
 pub(crate) fn matching_ranges(table: &Table, message: &Repair) -> Option<Ranges> {
     let Repair::Sums { flow: PROBE, part: Part::ALL, sums } = message else { return None };

@@ -9,7 +9,7 @@ pub struct Counters {
     pub known: u64,
     /// Items sent down the broadcast tree, counted once per recipient.
     pub told: u64,
-    /// Updates dropped because the outgoing queue was full. Anti-entropy delivers them later.
+    /// Updates dropped because a queue was full or a handshake timed out. Anti-entropy delivers them later.
     pub dropped: u64,
     /// Messages ignored because the sender has another database or has not completed the handshake.
     pub strangers: u64,

@@ -2,6 +2,7 @@
 
 mod acks;
 mod catch_up;
+mod contacts;
 mod discovery;
 mod expiry;
 mod handover;
@@ -16,6 +17,7 @@ pub use write::{Accepted, Ack, Expected, Mutation};
 
 use self::acks::Acks;
 use self::catch_up::CatchUp;
+use self::contacts::Contacts;
 use self::discovery::Discovery;
 use self::expiry::Expiry;
 use self::handover::Handover;
@@ -27,7 +29,8 @@ use crate::config::Config;
 use crate::counters::Counters;
 use crate::item::Item;
 use crate::key_hash::KeyHash;
-use crate::message::Message;
+use crate::message::{Message, REVISION};
+use crate::push::END;
 use crate::replicas::{Accept, Outlook, Replicas};
 use crate::saver::Saver;
 use crate::sync::{Degradation, Input, SyncMachine, SyncState};
@@ -94,6 +97,7 @@ pub struct Kv {
     expiry: Expiry,
 
     discovery: Discovery,
+    contacts: Contacts,
     replicas: Replicas,
 
     sync: SyncMachine,
@@ -152,6 +156,7 @@ impl Kv {
             replicas: Replicas::default(),
             sync: SyncMachine::new(state),
             discovery: Discovery::new(origin),
+            contacts: Contacts::default(),
             transfer: Transfer::default(),
             catch_up: CatchUp::default(),
             comparisons: Comparisons::default(),
@@ -214,7 +219,18 @@ impl Kv {
         cx: Cx<'_, '_>,
         f: impl FnOnce(&mut AntiEntropy<Table>, &mut Context<'_, AntiEntropy<Table>>) -> R,
     ) -> R {
-        let (mut rng, peers) = (cx.rng.clone(), Sorted(self.replicas.active()));
+        self.in_repair_among(cx, false, f)
+    }
+
+    /// Runs `f` on anti-entropy, whose peers are the active replicas and, if `with_presumed` is set, the presumed ones.
+    fn in_repair_among<R>(
+        &mut self,
+        cx: Cx<'_, '_>,
+        with_presumed: bool,
+        f: impl FnOnce(&mut AntiEntropy<Table>, &mut Context<'_, AntiEntropy<Table>>) -> R,
+    ) -> R {
+        let peers = Sorted(if with_presumed { self.replicas.all(self.id()) } else { self.replicas.active() });
+        let mut rng = cx.rng.clone();
         let result = cx.with_part::<InRepair, _>(&mut self.wiring, &mut rng, &peers, |cx| f(&mut self.repair, cx));
         *cx.rng = rng;
         result
@@ -254,6 +270,7 @@ impl Kv {
         let peer = sender.filter(|peer| cx.peers.is_member(*peer));
         self.table_mut().set_sender(peer);
         let replica = peer.filter(|peer| self.replicas.is_active(*peer));
+        let unknown = peer.filter(|peer| self.replicas.role(*peer).is_none() && cx.peers.supports(*peer, REVISION));
         match (message, peer, replica) {
             (Message::Meet(theirs, is_request), Some(peer), _) => self.on_handshake(cx, peer, &theirs, is_request),
             (Message::Tell(root, last, items), _, Some(_)) => self.on_updates(cx, root, last, items),
@@ -262,7 +279,14 @@ impl Kv {
                 self.acks.on_ack(peer, id, disk);
                 self.on_handover_ack(cx, peer, id);
             }
-            (Message::Repair(message), ..) => self.on_repair(cx, from, peer, message),
+            // Anti-entropy's streams cannot wait for a handshake: one that closed in the meantime would leave a session behind.
+            (Message::Repair(message), ..) if unknown.is_none() || from.path.stream().is_some() => {
+                if let Some(peer) = unknown {
+                    self.request_handshake(cx.now, peer);
+                }
+                self.on_repair(cx, from, peer, message);
+            }
+            (message, Some(peer), _) if unknown.is_some() => self.on_unverified(cx, peer, from, message),
             (message, ..) => {
                 self.counters.strangers += 1;
                 if let (Message::Meet(..), Some(sender)) = (message, sender) {
@@ -277,6 +301,11 @@ impl Kv {
         let is_open = from.path.stream().is_some_and(|stream| self.repair.has_stream(stream));
         if !is_open && !peer.is_some_and(|peer| self.replicas.is_active(peer)) {
             self.counters.strangers += 1;
+            if let Some(stream) = from.path.stream() {
+                // Refuse the session, so that the peer need not wait for its timeout before it tries again.
+                cx.reply(from.path, END);
+                cx.close(stream);
+            }
             return;
         }
         let readable = peer.filter(|peer| self.replicas.is_readable(*peer));
@@ -318,11 +347,13 @@ impl Kv {
         self.save(cx);
         self.send_updates(cx);
         self.advance_writes(cx);
+        let contacts = self.advance_contacts(cx);
         let requested_sync = self.run_requested_sync(cx);
         self.acks.answer_requests(cx, self.repair.ledger(), self.saver.persisted(), self.config.disk);
         self.report(cx);
         let expiry = self.table().next_expiry().map(|after| cx.now + Duration::from_millis(after));
-        let deadlines = [sync, handover, audit, requested_sync, self.dissemination.next_send(), self.acks.next_timeout(), expiry];
+        let deadlines =
+            [sync, handover, audit, contacts, requested_sync, self.dissemination.next_send(), self.acks.next_timeout(), expiry];
         let next = deadlines.into_iter().flatten().fold(self.schedule.last_tick + TICK, Time::min);
         if self.schedule.armed.replace(next) != Some(next) {
             cx.set(Timer::Wake, next.since(cx.now));
@@ -421,6 +452,10 @@ impl Protocol for Kv {
     fn on_timer(&mut self, cx: &mut Context<'_, Self>, timer: Timer) {
         self.expire(cx);
         match timer {
+            // An exchange opens with a summary, so a presumed replica may be chosen. Data follows only after a handshake.
+            Timer::Repair(antientropy::Timer::Cycle) if self.state().is_readable() => {
+                self.in_repair_among(cx, true, |repair, cx| repair.on_timer(cx, antientropy::Timer::Cycle));
+            }
             Timer::Repair(timer) => self.in_repair(cx, |repair, cx| repair.on_timer(cx, timer)),
             Timer::Wake => self.schedule.armed = None,
         }
@@ -430,21 +465,22 @@ impl Protocol for Kv {
     fn on_peer(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, change: Change) {
         self.expire(cx);
         match change {
-            Change::Up => {
-                self.discovery.reset_backoff();
-                self.send_handshake(cx, peer);
-            }
-            Change::Down => self.replicas.remove(peer),
+            Change::Up => self.on_peer_up(cx, peer),
+            Change::Down => self.on_peer_gone(cx, peer),
             Change::Left => {
                 // The peer's data may now exist only here, and without a disk it would be lost when this process ends.
                 if !self.config.disk && self.replicas.is_active(peer) && self.has_data() {
                     self.saver.set_unreplicated_writes(true);
                 }
-                self.replicas.remove(peer);
+                self.on_peer_gone(cx, peer);
             }
-            Change::Changed | Change::Suspected => {}
+            Change::Changed => self.on_peer_changed(cx, peer),
+            Change::Suspected => {}
         }
-        self.in_repair(cx, |repair, cx| repair.on_peer(cx, peer, change));
+        // In a large cluster, only the neighbours of a new peer speed up anti-entropy.
+        if !self.replicas.is_presumed(peer) {
+            self.in_repair(cx, |repair, cx| repair.on_peer(cx, peer, change));
+        }
         self.flush(cx);
     }
 

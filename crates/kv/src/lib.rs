@@ -11,7 +11,8 @@
 //! 5. **A replica serves only a complete copy.** [`SyncState`] changes on evidence, never on a timeout (`sync`, driven by
 //!    `discovery`, `transfer` and `catch_up`).
 //! 6. **A leaving node hands its data over** first (`handover`).
-//! 7. **Independently created databases** stay separate until the operator merges them (`origin`).
+//! 7. **Independently created databases** stay separate until the operator merges them (`origin`). Data flows only
+//!    between nodes that have compared theirs in a handshake (`contacts`).
 //!
 //! The store is not linearizable: one of two concurrent writes is lost, and there are no locks, elections or unique names.
 
@@ -20,6 +21,7 @@ mod clock;
 mod compare;
 mod config;
 mod counters;
+mod deferred;
 mod deprecated;
 mod item;
 mod key_hash;

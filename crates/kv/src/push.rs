@@ -25,7 +25,7 @@ const PIECE_SIZE: usize = 32 << 10;
 const LINGER: Duration = Duration::from_secs(5);
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The last message of a stream.
+/// The last message of a stream. It also ends or refuses a session of anti-entropy.
 pub(crate) const END: Message = Message::Repair(antientropy::Message::Over(false));
 
 /// A version to deliver to the replicas in a segment of the tree of `root`.
@@ -110,7 +110,7 @@ impl PushStreams {
     pub(crate) fn take_undeliverable(&mut self, replicas: &Replicas) -> Vec<(PeerId, Push)> {
         let mut undeliverable = Vec::new();
         self.links.retain(|peer, link| {
-            if !link.queue.is_empty() && !replicas.is_active(*peer) {
+            if !link.queue.is_empty() && !replicas.is_active(*peer) && !replicas.is_presumed(*peer) {
                 undeliverable.extend(link.queue.drain(..).map(|push| (*peer, push)));
             }
             link.stream.is_some() || !link.is_idle()
@@ -119,7 +119,8 @@ impl PushStreams {
         undeliverable
     }
 
-    /// Opens and wakes the streams that have data to send. Closes idle ones after [`LINGER`], or to make room for others.
+    /// Opens the streams that have data to send, and wakes them once the handshake with their peer is complete. Closes
+    /// idle ones after [`LINGER`], or to make room for others.
     pub(crate) fn advance(&mut self, cx: &mut Context<'_, Kv>, replicas: &Replicas) {
         let mut streams = self.closing.len() + self.links.values().filter(|link| link.stream.is_some()).count();
         let mut waiting = 0usize;

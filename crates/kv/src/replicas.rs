@@ -1,11 +1,11 @@
 //! Tracks the state of each peer's copy.
 
 use bruit_proto::{PeerId, Rng};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Information from the membership layer about members that may hold a copy but are not among the store's peers.
 ///
-/// A new node creates a database only when none of these is set.
+/// A new node creates a database only when none of the flags is set.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Outlook {
@@ -15,6 +15,8 @@ pub struct Outlook {
     pub unknown_members: bool,
     /// A member that may hold a copy has failed or is unreachable.
     pub failed_members: bool,
+    /// The number of other live members, including those that have not announced the store.
+    pub members: u32,
 }
 
 /// A peer's state, as reported in its last handshake.
@@ -23,7 +25,7 @@ pub(crate) enum Role {
     /// The peer is new and has no database.
     New,
     /// The peer has a complete but empty database, and this node has none yet.
-    Empty,
+    Empty { database: u64 },
     /// The peer has another database, or an incomplete copy of one, and the two nodes have not agreed on one yet.
     Unsettled,
     /// The peer has an independently created database, which only the operator can merge with this one.
@@ -56,6 +58,15 @@ impl Accept {
     }
 }
 
+/// Adds `peer` to a sorted list or removes it.
+fn include(list: &mut Vec<PeerId>, peer: PeerId, is_included: bool) {
+    match (list.binary_search(&peer), is_included) {
+        (Err(at), true) => list.insert(at, peer),
+        (Ok(at), false) => _ = list.remove(at),
+        _ => {}
+    }
+}
+
 /// Chooses `count` of the `peers` that `skip` does not exclude, or all of them if there are fewer.
 pub(crate) fn choose(rng: &mut Rng, peers: &[PeerId], count: usize, skip: impl Fn(PeerId) -> bool) -> Vec<PeerId> {
     if peers.is_empty() || count == 0 {
@@ -65,13 +76,17 @@ pub(crate) fn choose(rng: &mut Rng, peers: &[PeerId], count: usize, skip: impl F
     after.iter().chain(before).copied().filter(|peer| !skip(*peer)).take(count).collect()
 }
 
-/// The role of each live peer that has completed a handshake.
+/// The role of each live peer that has completed a handshake, and the peers that are presumed to be replicas without one.
 #[derive(Debug, Default)]
 pub(crate) struct Replicas {
     roles: BTreeMap<PeerId, Role>,
     accept: Accept,
     /// The peers that `accept` admits, sorted.
     active: Vec<PeerId>,
+    /// The peers that count as replicas while their role is unknown.
+    presumable: BTreeSet<PeerId>,
+    /// The active and the presumed replicas, sorted.
+    all: Vec<PeerId>,
     /// The number of live peers that run the store.
     peer_count: usize,
     outlook: Outlook,
@@ -111,31 +126,53 @@ impl Replicas {
 
     /// Sets a peer's role and returns the previous one.
     pub(crate) fn set(&mut self, peer: PeerId, role: Role) -> Option<Role> {
-        self.activate(peer, self.accept.admits(role));
-        self.roles.insert(peer, role)
+        let old = self.roles.insert(peer, role);
+        self.update(peer);
+        old
+    }
+
+    /// Counts `peer` as a replica until a handshake shows its role.
+    pub(crate) fn presume(&mut self, peer: PeerId) {
+        self.presumable.insert(peer);
+        self.update(peer);
+    }
+
+    pub(crate) fn is_presumed(&self, peer: PeerId) -> bool {
+        self.presumable.contains(&peer) && !self.roles.contains_key(&peer)
+    }
+
+    pub(crate) fn forget_role(&mut self, peer: PeerId) {
+        self.roles.remove(&peer);
+        self.update(peer);
     }
 
     pub(crate) fn remove(&mut self, peer: PeerId) {
-        self.activate(peer, false);
-        self.roles.remove(&peer);
+        self.presumable.remove(&peer);
+        self.forget_role(peer);
     }
 
-    fn activate(&mut self, peer: PeerId, active: bool) {
-        match (self.active.binary_search(&peer), active) {
-            (Err(at), true) => self.active.insert(at, peer),
-            (Ok(at), false) => _ = self.active.remove(at),
-            _ => {}
-        }
+    fn update(&mut self, peer: PeerId) {
+        let (is_active, is_presumed) = (self.role(peer).is_some_and(|role| self.accept.admits(role)), self.is_presumed(peer));
+        include(&mut self.active, peer, is_active);
+        include(&mut self.all, peer, is_active || is_presumed);
     }
 
+    /// Forgets all roles.
     pub(crate) fn clear(&mut self) {
         self.roles.clear();
-        self.active.clear();
+        self.accept(self.accept);
     }
 
     pub(crate) fn accept(&mut self, accept: Accept) {
         self.accept = accept;
         self.active = self.having(|role| accept.admits(role)).collect();
+        self.all = self.presumable.iter().filter(|peer| !self.roles.contains_key(peer)).chain(&self.active).copied().collect();
+        self.all.sort_unstable();
+    }
+
+    /// Returns the active and the presumed replicas of the local `database`, sorted by id. Without a database, none is presumed.
+    pub(crate) fn all(&self, database: u64) -> &[PeerId] {
+        if database == 0 { &self.active } else { &self.all }
     }
 
     /// Returns the replicas that this node exchanges data with, sorted by id.

@@ -287,7 +287,10 @@ impl Kv {
                 self.send_requests(cx, write);
             }
             let versions = || write.requests.iter().flatten().copied();
-            write.stream_to.retain(|peer| !self.in_repair(cx, |repair, cx| repair.push(cx, *peer, versions())));
+            write.stream_to.retain(|peer| {
+                self.replicas.is_presumed(*peer)
+                    || (self.replicas.is_active(*peer) && !self.in_repair(cx, |repair, cx| repair.push(cx, *peer, versions())))
+            });
         }
         self.acks.writes = writes;
     }
@@ -301,7 +304,7 @@ impl Kv {
             write.choose_peers(cx, if children.len() > write.missing() as usize { &children } else { self.replicas() });
         for peer in &peers {
             for request in write.unanswered(*peer) {
-                cx.send(*peer, request);
+                self.send_to_replica(cx, *peer, request);
             }
         }
         if peers.is_empty() || std::mem::replace(&mut write.has_asked, true) {

@@ -31,8 +31,8 @@ pub(super) struct Discovery {
     /// When the database was created, in node time.
     created_at: u64,
     retries: Retries,
-    /// Whether this node's origin must be sent to every peer at the end of the turn.
-    must_announce: bool,
+    /// Set if this node's origin must be sent to its contacts at the end of the turn.
+    announcement: Option<Announcement>,
     /// Whether a seed has not been reached yet.
     awaiting_seeds: bool,
     /// When the last obstacle to creating a database disappeared.
@@ -49,6 +49,16 @@ pub(super) struct Discovery {
     adopted_at: Option<Time>,
     /// The last member that sent a handshake without being among the peers.
     unlisted: Option<PeerId>,
+}
+
+/// The reason for sending this node's origin to its contacts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Announcement {
+    /// A new node has settled on an empty database. Optional peers need not reply: each has offered that database already, or
+    /// announces its own choice.
+    FirstDatabase,
+    /// Any other change.
+    Change,
 }
 
 /// The schedule of handshake retries since a peer last appeared or changed its role.
@@ -79,7 +89,7 @@ impl Discovery {
             created_at: origin.age,
             origin,
             retries: Retries::default(),
-            must_announce: false,
+            announcement: None,
             awaiting_seeds: false,
             clear_since: None,
             offer: None,
@@ -101,7 +111,7 @@ impl Discovery {
     }
 
     pub(super) fn announce(&mut self) {
-        self.must_announce = true;
+        self.announcement = Some(Announcement::Change);
         self.reset_backoff();
     }
 
@@ -120,8 +130,8 @@ impl Kv {
     pub fn merge(&mut self, cx: &mut Context<'_, Self>) {
         if self.state().is_readable() {
             self.discovery.merge_requested = true;
-            for peer in self.conflicting_peers() {
-                cx.send(peer, Message::Meet(self.own_origin(cx.now), true));
+            for peer in self.conflicting_peers().collect::<Vec<_>>() {
+                self.send_handshake(cx, peer);
             }
         } else {
             self.create_if_missing(cx);
@@ -181,7 +191,8 @@ impl Kv {
     }
 
     /// Starts a handshake. A node without a database sends, as its age, how long it has been searching.
-    pub(super) fn send_handshake(&self, cx: Cx<'_, '_>, peer: PeerId) {
+    pub(super) fn send_handshake(&mut self, cx: Cx<'_, '_>, peer: PeerId) {
+        self.contacts.add(peer);
         cx.send(peer, Message::Meet(self.own_origin(cx.now), true));
     }
 
@@ -190,6 +201,7 @@ impl Kv {
             // Only a reply takes this node's start time into account.
             return self.send_handshake(cx, peer);
         }
+        self.contacts.add(peer);
         self.classify(cx, peer, theirs);
         if !theirs.whole && theirs.id == self.discovery.origin.id && mutant("whole by one that is not") {
             self.apply(cx, Input::TransferVerified);
@@ -202,6 +214,7 @@ impl Kv {
             }
             cx.send(peer, Message::Meet(origin, false));
         }
+        self.release(cx, peer);
     }
 
     fn classify(&mut self, cx: Cx<'_, '_>, peer: PeerId, theirs: &Origin) {
@@ -217,7 +230,7 @@ impl Kv {
             (0, _) if theirs.whole => {
                 let first = self.discovery.offer.as_ref().map_or(cx.now, |(_, first)| *first);
                 self.discovery.offer = Some((theirs.clone(), first));
-                Role::Empty
+                Role::Empty { database: theirs.id }
             }
             (0, _) => Role::Unsettled,
             _ => match mine.compare(theirs) {
@@ -243,16 +256,22 @@ impl Kv {
             Role::Replica { readable, .. } => {
                 self.discovery.provisional = false;
                 if readable && !was_readable {
-                    self.expiry.on_replica(cx.rng, peer, self.replicas.active().len());
+                    // Few nodes contact an optional peer when it appears, but its neighbours always do.
+                    let is_neighbour = self.is_optional(cx, peer) && self.neighbours(cx).any(|neighbour| neighbour == peer);
+                    let replicas = if is_neighbour { 1 } else { self.replicas().len() };
+                    self.expiry.on_replica(cx.rng, peer, replicas);
                 }
             }
-            Role::Conflicting => cx.notify(Event::Apart(peer)),
-            Role::New | Role::Empty | Role::Unsettled => self.discovery.reset_backoff(),
+            Role::Conflicting => {
+                self.contacts.schedule_review(cx.now);
+                cx.notify(Event::Apart(peer));
+            }
+            Role::New | Role::Empty { .. } | Role::Unsettled => self.discovery.reset_backoff(),
         }
     }
 
     fn may_adopt(&self, now: Time, mine: &Origin, theirs: &Origin) -> bool {
-        // Each adoption is announced to all peers, so nodes that follow each other in a cycle would do nothing else.
+        // Each adoption is announced to all contacts, so nodes that follow each other in a cycle would do nothing else.
         let too_soon = self.discovery.adopted_at.is_some_and(|at| now.since(at) < TICK);
         // Another database cannot supply the data that an incomplete copy lacks, unless it has absorbed this one.
         !too_soon && (mine.whole || !mine.filled || theirs.merged.contains(&mine.id))
@@ -303,15 +322,14 @@ impl Kv {
     /// deadline.
     pub(super) fn discover(&mut self, cx: Cx<'_, '_>) -> Option<Time> {
         if let Some((offer, first)) = self.discovery.offer.clone() {
-            let count = |role: Role| self.replicas.having(move |other| other == role).count();
-            let unanimous = self.replicas.all_replied() && count(Role::Unsettled) == 0;
-            if !unanimous && count(Role::Empty) < WITNESSES {
+            let unanimous = self.replicas.all_replied() && self.replicas.having(|role| role == Role::Unsettled).next().is_none();
+            if !unanimous && self.replicas.having(|role| matches!(role, Role::Empty { .. })).count() < WITNESSES {
                 return None;
             }
             if self.replicas.outlook().unknown_members && cx.now < first + ANNOUNCEMENT_GRACE {
                 return Some(first + ANNOUNCEMENT_GRACE);
             }
-            self.set_origin(cx.now, offer);
+            self.accept_offer(cx, offer);
         } else {
             if self.obstacle().is_some() && !mutant("new node ignores unreachable members") {
                 self.discovery.clear_since = None;
@@ -329,20 +347,33 @@ impl Kv {
         }
         self.discovery.clear_since = None;
         self.apply(cx, Input::NoDataExists);
+        self.discovery.announcement = Some(Announcement::FirstDatabase);
         None
     }
 
-    /// Sends this node's origin to all peers if it has changed during the turn.
+    /// Adopts an empty database. The optional peers that have offered it become replicas without another handshake.
+    fn accept_offer(&mut self, cx: Cx<'_, '_>, offer: Origin) {
+        let (offered, role) = (Role::Empty { database: offer.id }, replica(&offer));
+        let witnesses: Vec<PeerId> =
+            self.replicas.having(|role| role == offered).filter(|peer| self.is_optional(cx, *peer)).collect();
+        self.set_origin(cx.now, offer);
+        witnesses.into_iter().for_each(|peer| self.set_role(cx, peer, role));
+    }
+
+    /// Sends this node's origin to its contacts if it has changed during the turn.
     pub(super) fn announce(&mut self, cx: Cx<'_, '_>) {
-        if std::mem::take(&mut self.discovery.must_announce) {
-            let origin = self.own_origin(cx.now);
-            for i in 0..cx.peers.len() {
-                cx.send(cx.peers.get(i), Message::Meet(origin.clone(), true));
+        let Some(announcement) = self.discovery.announcement.take() else { return };
+        for i in 0..cx.peers.len() {
+            let peer = cx.peers.get(i);
+            if !self.is_optional(cx, peer) {
+                self.send_handshake(cx, peer);
+            } else if self.contacts.contains(peer) {
+                cx.send(peer, Message::Meet(self.own_origin(cx.now), announcement == Announcement::Change));
             }
         }
     }
 
-    /// Repeats the handshake with peers that are not yet replicas with a complete copy.
+    /// Repeats the handshake with contacts that are not yet replicas with a complete copy.
     pub(super) fn retry_handshakes(&mut self, cx: Cx<'_, '_>) {
         let limit = if self.state().is_readable() { MAX_BACKOFF } else { MAX_BACKOFF_UNSYNCED };
         if !self.discovery.retries.tick(limit) {
@@ -350,6 +381,7 @@ impl Kv {
         }
         let is_settled = |peer: &PeerId| self.replicas.is_active(*peer) && self.replicas.is_readable(*peer);
         let mut peers: Vec<PeerId> = (0..cx.peers.len()).map(|i| cx.peers.get(i)).filter(|peer| !is_settled(peer)).collect();
+        self.retain_wanted(cx, &mut peers);
         let budget = (cx.peers.len() as usize / PEERS_PER_RETRY).clamp(RETRIES.0, RETRIES.1);
         if peers.len() > budget {
             let first = cx.rng.below(peers.len() as u32);

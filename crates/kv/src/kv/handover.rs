@@ -89,6 +89,12 @@ impl Kv {
         matches!(self.handover(), Some(HandoverState::Running | HandoverState::Complete))
     }
 
+    /// Returns `true` if a handover is running and has probed replicas for `span`, or has none to probe.
+    pub(super) fn is_handover_stalled(&self, span: Duration) -> bool {
+        let running = self.handover.as_ref().filter(|handover| handover.state == HandoverState::Running);
+        running.is_some_and(|handover| PROBE_INTERVAL * handover.rounds > span || self.replicas.readable().next().is_none())
+    }
+
     /// Returns `true` if this node may confirm a peer's acknowledgement request. Accepting a barrier restarts its own handover.
     pub(super) fn may_acknowledge(&mut self, peer: PeerId, is_barrier: bool) -> bool {
         match &mut self.handover {

@@ -106,8 +106,11 @@ impl Kv {
     }
 
     /// Returns the replicas that this node exchanges data with, sorted by id.
+    ///
+    /// In a large cluster this includes peers that have announced the store and have not been contacted yet. A handshake verifies
+    /// their database before any data flows.
     pub fn replicas(&self) -> &[PeerId] {
-        self.replicas.active()
+        self.replicas.all(self.id())
     }
 
     /// Returns the peers that have an independently created database.

@@ -73,6 +73,7 @@ impl Kv {
         while let Some((child, segment)) = children.pop() {
             if cx.peers.supports(child, REVISION) {
                 self.counters.dropped += u64::from(!self.dissemination.streams.add(child, Push { segment, ..push }));
+                self.request_handshake(cx.now, child);
             } else {
                 self.dissemination.early_sync.skipped.insert(child);
                 children.extend(self.children(push.root, segment, child));
@@ -153,12 +154,12 @@ impl Kv {
         if self.dissemination.outbox.next_send().is_none_or(|at| cx.now < at) {
             return;
         }
-        let (peers, packet) = (Sorted(self.replicas.active()), self.config.repair.packet);
+        let (peers, packet) = (Sorted(self.replicas.all(self.id())), self.config.repair.packet);
         for (peer, message) in self.dissemination.outbox.take(cx.now, self.me, &peers, self.config.fan_out, packet) {
             if let Message::Tell(_, _, items) = &message {
                 self.counters.told += items.len() as u64;
             }
-            cx.send(peer, message);
+            self.send_to_replica(cx, peer, message);
         }
     }
 

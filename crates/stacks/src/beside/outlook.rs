@@ -31,6 +31,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
     fn outlook(&self, now: Time) -> Outlook {
         let (swim, mut outlook) = (self.core.swim(), Outlook::default());
         let is_among_partial = self.has_partial_neighbours();
+        outlook.members = swim.len();
         outlook.joining = swim.is_joining() && !is_among_partial;
         for member in swim.members().skip(1).filter(|member| !self.kv.peers.contains(member.id())) {
             let (peer, state) = (member.id(), self.also.get().zip(self.state_hooks.as_ref()));
@@ -53,7 +54,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
     pub(super) fn invalidate_outlook(&mut self) {
         if let Some(kv) = self.kv.get_mut() {
             let mut outlook = kv.outlook();
-            outlook.unknown_members = true;
+            (outlook.unknown_members, outlook.members) = (true, self.core.swim().len());
             kv.set_outlook(outlook);
         }
     }
