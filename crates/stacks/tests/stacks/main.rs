@@ -6,6 +6,7 @@ mod core;
 mod custom_protocol;
 mod full;
 mod join_traffic;
+mod kv_traffic;
 mod partial_aggregation;
 mod partial_membership;
 mod shared_keys;

@@ -1,0 +1,300 @@
+//! The latency and traffic of the key-value store in clusters of encrypted agents, and its guarantees in clusters that are too
+//! large for a handshake between every pair.
+#![cfg(feature = "state")]
+
+use bruit_node::{EncryptionConfig, KeyRing, Mode, Node, Settings};
+use bruit_proto::{Duration, NoPeers, Protocol, Reader, Record, Tags, Wire, mix};
+use bruit_sim::{Links, ProcessStart, Traffic, World, id, name};
+use bruit_stacks::beside::Message;
+use bruit_stacks::kv::{self, Ack, HandoverState, Kv, MAX_VALUE, Mutation, SyncState};
+use bruit_stacks::{CoreConfig, Full, history};
+use bruit_wire::{Unsealed, length_size, take_message, unseal};
+use std::cell::{Cell, RefCell};
+use std::ops::Range;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+const MILLISECOND: Duration = Duration::from_millis(1);
+const SECOND: Duration = Duration::from_secs(1);
+
+/// The configuration of a node.
+#[derive(Clone, Copy, PartialEq)]
+enum Kind {
+    Agent,
+    /// An agent that creates a database as soon as it starts, because it has no seeds.
+    Seedless,
+    /// Runs the store without endpoint state, so it neither announces nor sees wire revisions.
+    Revision1,
+}
+
+struct Cluster {
+    world: World<Full>,
+    /// The number of writes that have been acknowledged as requested.
+    acknowledged: Arc<AtomicU64>,
+    /// The encryption session of each host.
+    sessions: Rc<RefCell<Vec<u64>>>,
+}
+
+fn keys() -> KeyRing {
+    KeyRing::generate([7; 32])
+}
+
+/// Returns the bytes that the store's messages take in a datagram, including the envelope unless they are piggybacked.
+fn store_bytes(keys: &KeyRing, session: u64, datagram: &[u8]) -> usize {
+    let Ok(Some(Unsealed { body, .. })) = unseal(keys, "", session, datagram) else { return 0 };
+    let (mut input, mut envelope, mut bytes) = (Reader::new(&body), datagram.len() - body.len(), 0);
+    while !input.is_empty() {
+        let envelope = std::mem::take(&mut envelope);
+        if let Some(Message::Kv(message)) = take_message::<<Full as Protocol>::Message>(&mut input).unwrap() {
+            bytes += envelope + length_size(message.size()) + message.size();
+        }
+    }
+    bytes
+}
+
+fn node(start: &ProcessStart<'_>, kind: Kind, acknowledged: Arc<AtomicU64>) -> Node<Full> {
+    let (me, seed, counter) = (id(start.node), start.seed, AtomicU64::new(0));
+    let record = Arc::new(Record::new(&name(start.node), seed, vec![start.address], Tags::default()).unwrap());
+    let mut full = Full::full(seed, CoreConfig::default(), history::Config::default(), record, &start.disk.restored());
+    if kind != Kind::Revision1 {
+        full = full.with_state(Arc::default(), &start.disk.restored());
+    }
+    let alone = if kind == Kind::Seedless { Duration::ZERO } else { kv::Config::default().alone };
+    let config = Arc::new(kv::Config { alone, ..kv::Config::default() });
+    let watcher = move |event| {
+        acknowledged.fetch_add(matches!(event, kv::Event::Written { done: true, .. }).into(), Ordering::Relaxed);
+    };
+    let full = full.with_kv(Kv::new(me, config, Full::take_kv(&mut start.disk.restored())).unwrap(), Box::new(watcher));
+    let fresh = Arc::new(move || mix(seed ^ mix(1 + counter.fetch_add(1, Ordering::Relaxed))));
+    let encryption = EncryptionConfig { mode: Mode::Require, keys: keys(), session: seed, fresh };
+    Node::new(Settings { encryption: Some(encryption), ..Settings::new(me, seed) }, full, Box::new(NoPeers))
+}
+
+impl Cluster {
+    fn new(hosts: u32, seed: u64, kind: impl Fn(u32) -> Kind + 'static) -> Cluster {
+        let (acknowledged, sessions) = (Arc::<AtomicU64>::default(), Rc::new(RefCell::new(vec![0; hosts as usize])));
+        let shared = (Arc::clone(&acknowledged), Rc::clone(&sessions));
+        let make = move |start: ProcessStart<'_>| {
+            shared.1.borrow_mut()[start.node as usize] = start.seed;
+            node(&start, kind(start.node), Arc::clone(&shared.0))
+        };
+        Cluster { world: World::new(hosts, seed, Links::default(), make), acknowledged, sessions }
+    }
+
+    /// Returns `n` idle agents with an empty database.
+    fn idle(n: u32, seed: u64) -> Cluster {
+        let mut cluster = Cluster::new(n, seed, |_| Kind::Agent);
+        cluster.start(0..n, 0);
+        cluster.until_synced(0..n, 10 * SECOND);
+        cluster.world.run(20 * SECOND);
+        cluster
+    }
+
+    fn start(&mut self, nodes: Range<u32>, seed: u32) {
+        nodes.clone().for_each(|i| self.world.start(i));
+        nodes.filter(|i| *i != seed).for_each(|i| self.join(i, seed));
+    }
+
+    fn join(&mut self, i: u32, seed: u32) {
+        let contact = self.world.contact(i, seed);
+        self.world.command(i, |full, cx| full.join(cx, &[contact]));
+    }
+
+    fn kv(&self, i: u32) -> &Kv {
+        self.world.protocol(i).kv().unwrap()
+    }
+
+    fn put(&mut self, i: u32, key: &str, size: usize, nodes: u32) {
+        let mutation = Mutation { key: key.into(), value: Some(vec![7; size]), ttl: None, only_if: None };
+        let ack = Some(Ack { nodes, within: 5 * SECOND });
+        self.world.command(i, |full, cx| full.write(cx, &[mutation], ack)).unwrap().unwrap();
+    }
+
+    /// Returns the time until `test` holds on all of `nodes`.
+    #[track_caller]
+    fn until(&mut self, nodes: Range<u32>, timeout: Duration, test: impl Fn(&Kv) -> bool) -> Duration {
+        let start = self.world.now();
+        loop {
+            let (took, failing) = (self.world.now() - start, nodes.clone().find(|i| !test(self.kv(*i))));
+            let Some(i) = failing else { return took };
+            assert!(took < timeout, "node {i} after {took:?}: {:?}", self.kv(i).sync_status(Default::default()));
+            self.world.run((timeout / 200).max(Duration::from_micros(500)));
+        }
+    }
+
+    #[track_caller]
+    fn until_synced(&mut self, nodes: Range<u32>, timeout: Duration) -> Duration {
+        let others = nodes.len() - 1;
+        let took = self.until(nodes.clone(), timeout, |kv| kv.state() == SyncState::Synced && kv.replicas().len() >= others);
+        assert!(nodes.clone().all(|i| self.kv(i).id() == self.kv(nodes.start).id()));
+        took
+    }
+
+    /// Runs `action` and the rest of ten seconds. Returns the bytes of the store's datagrams, and the traffic of all protocols.
+    fn measure(&mut self, action: impl FnOnce(&mut Cluster)) -> (u64, Traffic) {
+        let (before, end, bytes) = (self.world.total_traffic(), self.world.now() + 10 * SECOND, Rc::new(Cell::new(0)));
+        let (keys, sessions, sum) = (keys(), Rc::clone(&self.sessions), Rc::clone(&bytes));
+        self.world
+            .tap(move |_, _, to, datagram| sum.set(sum.get() + store_bytes(&keys, sessions.borrow()[to as usize], datagram)));
+        action(self);
+        self.world.run(end - self.world.now());
+        (bytes.get() as u64, self.world.total_traffic() - before)
+    }
+}
+
+fn has(key: &str) -> impl Fn(&Kv) -> bool {
+    move |kv| kv.table().row(key).is_some()
+}
+
+#[test]
+fn a_cold_start_and_a_join_cost_a_few_handshakes_per_node() {
+    for (n, seed_kind) in [(64, Kind::Agent), (64, Kind::Seedless), (128, Kind::Agent)] {
+        let mut cluster = Cluster::new(n + 1, 1, move |i| if i == 0 { seed_kind } else { Kind::Agent });
+        let (start, _) = cluster.measure(|cluster| {
+            cluster.start(0..n, 0);
+            cluster.until_synced(0..n, 8 * SECOND);
+        });
+        cluster.put(0, "key", 10, 1);
+        cluster.world.run(15 * SECOND);
+        let (join, _) = cluster.measure(|cluster| {
+            cluster.start(n..n + 1, 0);
+            cluster.until(n..n + 1, SECOND, |kv| kv.get("key").is_ok_and(|row| row.is_some()));
+        });
+        assert!(start < 2500 * u64::from(n) && join < 6000, "{start} and {join} bytes");
+        assert_eq!(cluster.kv(n).repairs().opened, 1);
+    }
+}
+
+#[test]
+fn values_of_any_size_reach_all_nodes_promptly_and_once() {
+    let mut cluster = Cluster::idle(64, 2);
+    // Each writer is the root of another tree, whose handshakes and streams are new. The sizes lie on both sides of the limits of
+    // a packet and of a piece.
+    for (writer, size) in (0..).zip([1085, 1100, 2000, 32_720, 32_730, MAX_VALUE]) {
+        let key = format!("{size:024}");
+        let (datagram_bytes, traffic) = cluster.measure(|cluster| {
+            cluster.put(writer, &key, size, 1);
+            cluster.until(0..64, 30 * MILLISECOND, has(&key));
+        });
+        let bytes_per_node = (datagram_bytes + traffic.stream_bytes) as usize / 64;
+        assert!(bytes_per_node < size + size / 100 + 700, "{bytes_per_node} bytes for {size}");
+        assert!((0..64).all(|i| cluster.kv(i).table().row(&key).unwrap().value() == vec![7; size]));
+    }
+}
+
+#[test]
+fn a_second_node_acknowledges_a_write_within_milliseconds() {
+    for (n, size) in [(3, 10), (3, 1100), (3, MAX_VALUE), (16, 10), (16, 2000)] {
+        let mut cluster = Cluster::idle(n, 3);
+        let acknowledged = Arc::clone(&cluster.acknowledged);
+        let mut times = [1, 2, 3, 4, 5, 6, 7, 8, 9].map(|count| {
+            cluster.world.run(200 * MILLISECOND);
+            cluster.put(1, "key", size, 2);
+            cluster.until(1..2, 120 * MILLISECOND, |_| acknowledged.load(Ordering::Relaxed) == count)
+        });
+        // The simulated disks take 1 ms, but a quarter of their writes take 20 ms or more.
+        times.sort_unstable();
+        assert!(times[3] <= 8 * MILLISECOND, "{times:?} for {size} bytes among {n} nodes");
+    }
+}
+
+#[test]
+fn many_large_writes_share_a_bounded_number_of_streams() {
+    let n = 40;
+    let mut cluster = Cluster::idle(n, 4);
+    let before = cluster.world.total_traffic();
+    for (writer, round) in (0..n).flat_map(|writer| (0..3).map(move |round| (writer, round))) {
+        cluster.put(writer, &format!("{writer}/{round}"), 2000, 1);
+    }
+    cluster.until(0..n, 100 * MILLISECOND, |kv| kv.table().len() == 3 * n as usize);
+    let dials = (cluster.world.total_traffic() - before).dials;
+    assert!(dials < 32 * u64::from(n), "{dials} connections");
+    cluster.world.run(8 * SECOND);
+    assert!((0..n).all(|i| cluster.world.streams(i) <= 1), "idle streams are closed");
+}
+
+#[test]
+fn large_values_bypass_failed_nodes_and_reach_nodes_of_revision_1() {
+    let mut cluster = Cluster::new(40, 5, |i| if (30..34).contains(&i) { Kind::Revision1 } else { Kind::Agent });
+    cluster.start(0..40, 0);
+    cluster.until(0..40, 30 * SECOND, |kv| kv.state() == SyncState::Synced);
+    cluster.world.run(20 * SECOND);
+    (34..40).for_each(|i| cluster.world.kill(i));
+    cluster.put(1, "new", 50_000, 1);
+    cluster.until(0..30, 50 * MILLISECOND, has("new"));
+    cluster.until(0..34, 200 * MILLISECOND, has("new"));
+    cluster.put(30, "old", 50_000, 1);
+    cluster.until(0..34, 5 * SECOND, has("old"));
+}
+
+#[test]
+fn updates_pass_through_nodes_that_have_restarted_unnoticed() {
+    let mut cluster = Cluster::idle(40, 6);
+    cluster.put(0, "before", 10, 1);
+    cluster.world.run(SECOND);
+    for i in 1..20 {
+        cluster.world.kill(i);
+        cluster.start(i..i + 1, 0);
+        cluster.until(i..i + 1, 3 * SECOND, |kv| kv.state() == SyncState::Synced);
+    }
+    cluster.world.run(SECOND);
+    cluster.put(0, "after", 10, 1);
+    cluster.until(0..40, 30 * MILLISECOND, has("after"));
+}
+
+#[test]
+fn new_nodes_are_never_readable_without_the_data_of_a_single_member() {
+    for seed in 0..6 {
+        let mut cluster = Cluster::new(40, seed, |_| Kind::Agent);
+        let holder = 1 + seed as u32;
+        cluster.start(holder..holder + 1, holder);
+        cluster.until_synced(holder..holder + 1, 5 * SECOND);
+        cluster.put(holder, "key", 10, 1);
+        cluster.world.run(SECOND);
+        cluster.start(10..40, holder);
+        let is_synced = |kv: &Kv| {
+            assert!(!kv.state().is_readable() || has("key")(kv));
+            kv.state() == SyncState::Synced
+        };
+        while (10..40).filter(|i| is_synced(cluster.kv(*i))).count() < 30 {
+            assert!(cluster.world.now() < 10 * SECOND);
+            cluster.world.run(MILLISECOND);
+        }
+    }
+}
+
+#[test]
+fn independent_databases_stay_separate_until_they_are_merged() {
+    let mut cluster = Cluster::new(32, 7, |_| Kind::Agent);
+    for (nodes, key) in [(0..28, "large"), (28..32, "small")] {
+        cluster.start(nodes.clone(), nodes.start);
+        cluster.until_synced(nodes.clone(), 10 * SECOND);
+        cluster.put(nodes.start, key, 10, 1);
+    }
+    cluster.world.run(61 * SECOND);
+    cluster.join(28, 0);
+    for i in 0..200 {
+        cluster.put(i % 32, &format!("{}/{}", i % 32 < 28, i % 2), [10, 2000][i as usize % 2], 1);
+        cluster.world.run(5 * MILLISECOND);
+    }
+    cluster.until(0..28, 20 * SECOND, |kv| kv.conflicting_peers().count() == 4);
+    cluster.until(28..32, 20 * SECOND, |kv| kv.conflicting_peers().count() == 28);
+    cluster.world.run(10 * SECOND);
+    assert!((0..32).all(|i| cluster.kv(i).table().len() == 3));
+    cluster.world.command(5, |full, cx| full.in_kv(cx, |kv, cx| kv.merge(cx)));
+    cluster.until(0..32, 20 * SECOND, |kv| kv.table().len() == 6);
+    cluster.until_synced(0..32, 20 * SECOND);
+}
+
+#[test]
+fn a_handover_finds_the_only_node_that_stays() {
+    let mut cluster = Cluster::idle(24, 8);
+    cluster.world.partition(&[1]);
+    cluster.put(1, "key", 10, 1);
+    cluster.world.run(100 * MILLISECOND);
+    cluster.world.heal();
+    (1..24).for_each(|i| cluster.world.command(i, |full, cx| full.hand_over_kv(cx, 20 * SECOND)));
+    cluster.until(1..24, 20 * SECOND, |kv| kv.handover() == Some(HandoverState::Complete));
+    assert!(has("key")(cluster.kv(0)));
+}
