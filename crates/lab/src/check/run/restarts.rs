@@ -22,7 +22,7 @@ pub(super) struct DiskRecord {
 /// Returns whether the nodes of a case run endpoint state.
 pub(super) fn has_state(case: &Case) -> bool {
     let has_duplicate_names = case.script.iter().any(|entry| matches!(entry.act, Act::Claim { .. }));
-    case.ring.is_some() || !(case.kv || case.partial || has_duplicate_names)
+    case.ring.is_some() || !(case.partial || has_duplicate_names)
 }
 
 impl Run<'_> {
