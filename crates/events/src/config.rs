@@ -15,7 +15,8 @@ pub struct Config {
     /// Maximum number of events stored for deduplication and repair. Defaults to the upper limit, [`Config::MAX_WINDOW`] (4,096).
     ///
     /// An event that is evicted before it reaches a node is lost to that node, so the window limits the sustainable event rate.
-    /// See [`Events::throttle_delay`](crate::Events::throttle_delay).
+    /// See [`Events::throttle_delay`](crate::Events::throttle_delay). For a larger window, use
+    /// [`Events::with_max_rate`](crate::Events::with_max_rate).
     pub window: usize,
     /// Maximum total encoded size of the stored events, in bytes. Defaults to 1 MiB, or 4,096 events of 256 bytes. Each event
     /// takes about 200 more bytes in memory.
@@ -71,7 +72,7 @@ impl fmt::Display for BadConfig {
 impl std::error::Error for BadConfig {}
 
 impl Config {
-    /// Upper limit of [`window`](Config::window). The fingerprints of 4,096 events take 16 KiB, a quarter of the largest frame.
+    /// Upper limit of [`window`](Config::window). Every release accepts the fingerprints of this many events in one list.
     pub const MAX_WINDOW: usize = 4_096;
     /// Upper limit of [`window_bytes`](Config::window_bytes): 4 MiB, or about 4,096 events of the maximum size.
     pub const MAX_WINDOW_BYTES: usize = 4 << 20;

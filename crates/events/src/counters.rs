@@ -15,11 +15,11 @@ pub struct Counters {
     pub old: u64,
     /// Copies rejected because their Lamport time was too far ahead.
     pub too_far: u64,
-    /// Copies relayed immediately after an event was first received or published.
+    /// Copies relayed when an event was first received or published, at once or with the next batch.
     pub relayed: u64,
     /// Copies piggybacked on other packets.
     pub piggybacked: u64,
-    /// Copies pushed in response to a digest mismatch.
+    /// Copies pushed in response to a digest mismatch or a request.
     pub pushed: u64,
     /// Copies sent in repair sessions.
     pub repaired: u64,

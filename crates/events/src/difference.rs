@@ -3,10 +3,16 @@
 use crate::id::Stamp;
 use crate::message::{Hello, Reply};
 use crate::store::Store;
+use crate::wire::MAX_LIST;
 use std::collections::BTreeSet;
 
-/// The number of recent events that a [`Hello`] lists individually. With 32, it takes about 150 bytes of the first segment.
-const RECENT_EVENTS: usize = 32;
+/// Minimum number of recent events that a [`Hello`] lists individually. With 32, it takes about 150 bytes of the first segment.
+const MIN_RECENT: usize = 32;
+/// Maximum number of them. This leaves room in the list for further events with the same Lamport time as the last.
+const MAX_RECENT: usize = MAX_LIST * 3 / 4;
+/// Ends the recent list of an initiator whose window exceeds [`MAX_LIST`], and allows the responder to list all its older events.
+/// Earlier releases read it as two fingerprints that match no event.
+const LARGE_WINDOW: [u32; 2] = [u32::MAX, 1];
 
 /// The state of one repair session: the differences found between the local store and the peer's.
 ///
@@ -37,11 +43,16 @@ impl Difference {
         Difference { salt, ..Difference::default() }
     }
 
-    /// Builds the initiator's first message.
-    pub(crate) fn hello(&mut self, store: &Store, clock: u64) -> Hello {
-        let oldest_recent = store.stamps().rev().nth(RECENT_EVENTS - 1);
+    /// Builds the initiator's first message. The `in_flight` newest events count as recent, so that the older digests differ only
+    /// if an event was lost.
+    pub(crate) fn hello(&mut self, store: &Store, clock: u64, in_flight: usize) -> Hello {
+        let oldest_recent = store.stamps().rev().nth(in_flight.clamp(MIN_RECENT, MAX_RECENT) - 1);
         self.since = oldest_recent.map_or(0, |stamp| stamp.ltime);
-        let recent = self.recent(store).map(|stamp| stamp.fingerprint(self.salt)).collect();
+        let mut recent: Vec<u32> = self.recent(store).map(|stamp| stamp.fingerprint(self.salt)).collect();
+        if store.max_len() > MAX_LIST && self.since > 0 {
+            recent.truncate(MAX_LIST - LARGE_WINDOW.len());
+            recent.extend(LARGE_WINDOW);
+        }
         let older = store.digest_before(self.since);
         Hello { clock, floor: store.floor(), salt: self.salt, since: self.since, recent, older }
     }
@@ -49,10 +60,18 @@ impl Difference {
     /// Returns the reply to `hello`, and the recent events that the initiator lacks. The floors must already be merged.
     pub(crate) fn reply(&mut self, store: &Store, clock: u64, hello: &Hello) -> (Reply, Vec<Stamp>) {
         (self.salt, self.since) = (hello.salt, hello.since);
-        let (mut missing_at_peer, want) = self.compare(self.recent(store), &hello.recent);
+        let (recent, max_rest) = match hello.recent.strip_suffix(&LARGE_WINDOW) {
+            Some(recent) => (recent, usize::MAX),
+            None => (&hello.recent[..], MAX_LIST),
+        };
+        let (mut missing_at_peer, want) = self.compare(self.recent(store), recent);
         missing_at_peer.reverse();
-        let differs = store.digest_before(self.since) != hello.older;
-        let rest = differs.then(|| self.older(store).map(|stamp| stamp.fingerprint(self.salt)).collect());
+        let rest = (!store.matches_before(self.since, hello.floor, hello.older)).then(|| {
+            let mut rest: Vec<u32> = self.older(store).map(|stamp| stamp.fingerprint(self.salt)).collect();
+            // An initiator with a small window has no room for the oldest events.
+            rest.drain(..rest.len().saturating_sub(max_rest));
+            rest
+        });
         (Reply { clock, floor: store.floor(), want, rest }, missing_at_peer)
     }
 
@@ -65,6 +84,9 @@ impl Difference {
 
     /// Returns the events with these fingerprints, oldest first, so that the peer delivers them in order.
     pub(crate) fn wanted(&self, store: &Store, fingerprints: &[u32]) -> Vec<Stamp> {
+        if fingerprints.is_empty() {
+            return Vec::new();
+        }
         let wanted: BTreeSet<u32> = fingerprints.iter().copied().collect();
         store.stamps().filter(|stamp| wanted.contains(&stamp.fingerprint(self.salt))).copied().collect()
     }

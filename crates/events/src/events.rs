@@ -1,17 +1,20 @@
 //! The protocol's state, its [`Protocol`] implementation, and the path of an event from receipt to delivery and relay.
 
+use crate::batch::Batch;
 use crate::config::Config;
 use crate::counters::Counters;
 use crate::coverage_tracker::CoverageTracker;
 use crate::id::{EventId, Stamp};
 use crate::loss_detection::LossDetection;
-use crate::message::{Message, Trace};
+use crate::message::{Answer, Message, Trace};
 use crate::neighbour_check::NeighbourCheck;
 use crate::persistence::Persistence;
+use crate::rate::MaxRate;
+use crate::retransmission::{Missing, REQUEST_SEQ};
 use crate::session::{self, RepairSessions};
 use crate::spread::{Spread, SpreadMode};
 use crate::store::{Arrival, Store, StoredEvent, Transport};
-use crate::user_event::{Delivered, UserEvent};
+use crate::user_event::{Delivered, UserEvent, Wait};
 use bruit_kit::{Lamport, Seen};
 use bruit_proto::{
     Change, Context, Duration, Origin, Outlet, PeerId, PersistError, Protocol, Receipt, Room, StreamEvent, StreamId, Tags, Time,
@@ -27,7 +30,7 @@ pub enum Timer {
     Check,
     /// Closes the repair sessions that have nothing left to send.
     Finish,
-    /// Publishes the deferred events, even if the clock is not synced yet.
+    /// Sends the events that were held back: those deferred until the clock is synced, or a batch under load.
     Release,
     /// Persists the stamps of received events.
     Keep,
@@ -71,6 +74,8 @@ pub struct Events<S: Spread = SpreadMode> {
     pub(crate) trackers: Vec<CoverageTracker>,
     pub(crate) store: Store,
     pub(crate) spread: S,
+    pub(crate) batch: Batch,
+    pub(crate) missing: Missing,
     /// The events that the local node is still disseminating.
     pub(crate) infective: BTreeSet<Stamp>,
     pub(crate) counters: Counters,
@@ -124,6 +129,8 @@ impl<S: Spread> Events<S> {
             trackers: Vec::new(),
             store: Store::new(config.window, config.window_bytes),
             spread,
+            batch: Batch::default(),
+            missing: Missing::default(),
             infective: BTreeSet::new(),
             counters: Counters::default(),
             clock: Lamport::default(),
@@ -143,6 +150,21 @@ impl<S: Spread> Events<S> {
             persistence: None,
             config,
         }
+    }
+
+    /// Sizes the window for `rate`, in place of [`Config::window`]. [`Config::window_bytes`] is raised if it is too small.
+    ///
+    /// # Panics
+    /// Panics if an event has been stored already. Call this before the node starts.
+    #[must_use]
+    pub fn with_max_rate(mut self, rate: MaxRate) -> Self {
+        assert!(self.counters.news == 0, "the rate must be set before the node starts");
+        self.config.window = rate.window();
+        self.config.window_bytes = self.config.window_bytes.max(rate.window_bytes());
+        let restored_losses = std::mem::take(&mut self.store.losses);
+        self.store = Store::new(self.config.window, self.config.window_bytes);
+        self.store.losses = restored_losses;
+        self
     }
 
     /// Sets the local node's name, which event filters are matched against.
@@ -172,7 +194,7 @@ impl<S: Spread> Events<S> {
 
     /// Returns whether the protocol is idle: it has no copies to send, no deferred events and no repair sessions.
     pub fn is_quiet(&self) -> bool {
-        self.spread.is_quiet() && self.deferred.is_empty() && self.sessions.is_empty()
+        self.spread.is_quiet() && self.batch.is_empty() && self.deferred.is_empty() && self.sessions.is_empty()
     }
 
     /// Returns a snapshot of the counters.
@@ -215,6 +237,7 @@ impl<S: Spread> Events<S> {
             }
             Seen::Again => {
                 self.counters.duplicates += 1;
+                self.batch.on_duplicate(&event.stamp, arrival.via);
                 self.spread.again(event.stamp, arrival.via, cx.peers.cluster_size());
                 self.update_infective(cx);
                 if mutant("event delivered twice") {
@@ -232,8 +255,12 @@ impl<S: Spread> Events<S> {
                 self.record_losses(cx);
                 self.track_coverage(cx, &event, arrival, sent_to_member && self.matches_filter(&event));
                 self.infective.insert(event.stamp);
-                if is_recent && transport != Transport::Repair && !mutant("event never relayed") {
-                    self.relay(cx, event.stamp, transport);
+                if is_recent && !mutant("event never relayed") {
+                    if transport != Transport::Repair {
+                        self.relay(cx, event.stamp, transport);
+                    } else if arrival.via.is_some() && self.is_batching(cx.now) && self.batch.has_room_for_repair() {
+                        self.add_to_batch(cx, event.stamp, arrival.via);
+                    }
                 }
                 self.update_infective(cx);
             }
@@ -257,7 +284,7 @@ impl<S: Spread> Events<S> {
         }
     }
 
-    /// Forwards a new event immediately, and schedules a check of the ring neighbours.
+    /// Forwards a new event, and schedules a check of the ring neighbours. An event whose origin waits for it is never batched.
     ///
     /// An event that arrived by IP multicast has probably reached the other nodes too. It is not forwarded, and checking one
     /// neighbour is enough to find the nodes that missed it.
@@ -267,15 +294,21 @@ impl<S: Spread> Events<S> {
         if stored.should_multicast(transport) {
             cx.send_group(stored.message(cx.now));
         }
-        let mut out = Vec::new();
-        if transport == Transport::Group {
+        self.batch.add_load(cx.now);
+        let (via, mut out) = (stored.arrival.via, Vec::new());
+        let is_batched = transport != Transport::Group && stored.event.wait == Wait::No && self.is_batching(cx.now);
+        if transport == Transport::Group || is_batched {
             self.spread.overheard(stamp);
         } else {
-            self.spread.news(stamp, stored.arrival.via, self.me, cx.peers, cx.rng, &mut out);
+            self.spread.news(stamp, via, self.me, cx.peers, cx.rng, &mut out);
         }
         for peer in &out {
             self.counters.relayed += 1;
             cx.send(*peer, stored.message(cx.now));
+        }
+        if is_batched {
+            self.note_skipped_serials(cx.now, stamp.id);
+            self.add_to_batch(cx, stamp, via);
         }
         self.count_sent_as_covered(stamp.id, &out);
         self.neighbour_check = if transport == Transport::Group && !self.neighbour_check.is_open() {
@@ -328,6 +361,7 @@ impl<S: Spread> Events<S> {
             },
             Message::Checked => {}
             Message::Report(report) => self.on_report(cx, from, report),
+            Message::Answer { id, seq: REQUEST_SEQ, answer: Answer::NotMine } => self.on_request(cx, from, id),
             Message::Answer { id, seq, answer } => self.on_answer(cx, from, id, seq, answer),
             Message::Trace(id) => self.on_trace(cx, from, id),
             Message::Traced { id, trace } => self.on_traced(cx, from, id, trace),
@@ -357,6 +391,7 @@ impl<S: Spread> Protocol for Events<S> {
         match timer {
             Timer::Check => self.check_neighbours(cx),
             Timer::Finish => self.sessions.finish(|stream| cx.close(stream)),
+            Timer::Release if self.joined => self.send_batch(cx),
             Timer::Release => self.mark_joined(cx),
             Timer::Keep => self.flush(cx),
             Timer::Cover => self.send_reports(cx),

@@ -17,6 +17,9 @@ const MAX_PUSH_CANDIDATES: usize = 64;
 /// A mismatch that lasts this long starts a repair session even if new events keep arriving. The time is measured from the first
 /// mismatch after the last outbound session.
 const MISMATCH_TIMEOUT: Duration = Duration::from_secs(1);
+/// The timeout while events are being lost under load. A peer may lack the same events, and a session may stall on the same
+/// packet loss, so several must fit in the two seconds for which an event is stored at the highest rate.
+const LOSSY_MISMATCH_TIMEOUT: Duration = Duration::from_millis(250);
 
 impl<S: Spread> Events<S> {
     /// Handles a peer's digest. A mismatch is expected while events are in flight. If it persists, one side is missing an event.
@@ -47,7 +50,8 @@ impl<S: Spread> Events<S> {
             self.mismatch_peer.get_or_insert(peer);
         }
         self.mismatches = self.mismatches.saturating_add(1);
-        if self.mismatches <= MAX_PUSHES {
+        // Under load, the newest events are still in flight, and a push would only duplicate them.
+        if self.mismatches <= MAX_PUSHES && !self.batch.is_under_load(cx.now) {
             self.push_recent(cx, peer);
         }
         if self.mismatches > 1 || persists || !self.joined {
@@ -57,7 +61,8 @@ impl<S: Spread> Events<S> {
 
     /// Returns whether the current mismatch has lasted too long to be caused by events in flight.
     pub(crate) fn mismatch_persists(&self, now: Time) -> bool {
-        self.mismatch_since.is_some_and(|since| now.since(since) >= MISMATCH_TIMEOUT)
+        let timeout = if self.batch.is_lossy(now) { LOSSY_MISMATCH_TIMEOUT } else { MISMATCH_TIMEOUT };
+        self.mismatch_since.is_some_and(|since| now.since(since) >= timeout)
     }
 
     /// Pushes the newest events to a peer whose digest differs. This usually repairs the gap with a single datagram.

@@ -4,6 +4,11 @@ use bruit_proto::{Malformed, PeerId, Reader, Wire, mix, put_varint, varint_size}
 use std::fmt;
 use std::str::FromStr;
 
+/// Returns whether a node can have this id. Ids in messages are rejected otherwise.
+pub(crate) fn is_node(peer: PeerId) -> bool {
+    peer != PeerId::NONE && !peer.is_contact()
+}
+
 /// The unique id of an event.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct EventId {
@@ -81,7 +86,7 @@ impl Wire for Stamp {
     fn decode(input: &mut Reader<'_>) -> Result<Stamp, Malformed> {
         let ltime = input.varint()?;
         let origin = PeerId(input.u64()?);
-        if origin == PeerId::NONE || origin.is_contact() {
+        if !is_node(origin) {
             return Err(Malformed("an event's origin is no node"));
         }
         Ok(Stamp { ltime, id: EventId { origin, serial: input.u32()? } })

@@ -1,12 +1,16 @@
 //! The local node's state for each event in the epidemic model: susceptible, infective or removed (Bailey 1975; Demers et al.
 //! 1987, section 1.4).
 
+use crate::config::Config;
 use crate::events::{Event, Events};
 use crate::id::{EventId, Stamp};
 use crate::spread::Spread;
 use crate::user_event::UserEvent;
 use bruit_proto::{Context, Duration, PeerId, Time};
 use std::sync::Arc;
+
+/// Maximum number of infective events. All of them can be removed in one turn, and a turn is limited to 10,000 effects.
+const MAX_INFECTIVE: usize = Config::MAX_WINDOW;
 
 /// The local node's epidemic state for a stored event.
 ///
@@ -54,7 +58,7 @@ impl<S: Spread> Events<S> {
 
     /// Returns the epidemic state of an event, or `None` if it is not stored. `peers` is the number of peers.
     pub fn infection_state(&self, id: EventId, peers: u32) -> Option<InfectionState> {
-        let stored = self.store.entries().find(|stored| stored.event.stamp.id == id)?;
+        let stored = self.store.find(id)?;
         Some(self.infection_state_of(&stored.event.stamp, peers))
     }
 
@@ -73,9 +77,11 @@ impl<S: Spread> Events<S> {
     /// Moves events from infective to removed, and emits [`Event::Quiet`] for each.
     ///
     /// An event is removed when its dissemination and the neighbour check have both finished. An evicted event is removed
-    /// immediately, which bounds the infective set by the size of the window.
+    /// immediately, and so is the oldest one beyond [`MAX_INFECTIVE`].
     pub(crate) fn update_infective(&mut self, cx: &mut Context<'_, Self>) {
-        while let Some(stamp) = self.infective.first().copied().filter(|stamp| Some(*stamp) <= self.store.floor()) {
+        while let Some(stamp) = self.infective.first().copied()
+            && (Some(stamp) <= self.store.floor() || self.infective.len() > MAX_INFECTIVE)
+        {
             self.infective.pop_first();
             self.spread.forget(&stamp);
             cx.notify(Event::Quiet(stamp.id));
@@ -83,9 +89,9 @@ impl<S: Spread> Events<S> {
         if self.infective.is_empty() || self.neighbour_check.is_open() {
             return;
         }
-        let (spread, peers) = (&self.spread, cx.peers.cluster_size());
+        let (spread, batch, peers) = (&self.spread, &self.batch, cx.peers.cluster_size());
         self.infective.retain(|stamp| {
-            let is_active = spread.tells(stamp, peers);
+            let is_active = spread.tells(stamp, peers) || batch.contains(stamp);
             if !is_active {
                 cx.notify(Event::Quiet(stamp.id));
             }

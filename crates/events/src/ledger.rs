@@ -3,14 +3,14 @@
 //! The ledger outlives the window, so a peer can learn from it how many events it lacks after they have been evicted.
 
 use crate::config::Config;
-use crate::id::{EventId, Stamp};
+use crate::id::{EventId, Stamp, is_node};
 use crate::store::millis;
 use bruit_proto::{Duration, PeerId, Time};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// Maximum number of runs: one for each event of the largest window, about 400 kB in total.
+/// Maximum number of runs: one for each process that has published an event, about 400 kB in total.
 const MAX_RUNS: usize = Config::MAX_WINDOW;
 
 /// Consecutive events of one process, from `first` to `last` inclusive.
@@ -152,8 +152,7 @@ pub(crate) fn split_trailer(list: &[u32], now: Time) -> (&[u32], impl Iterator<I
         let origin = PeerId(number(0));
         let [first, last] = [2, 5].map(|at| Stamp { ltime: number(at), id: EventId { origin, serial: words[at + 2] } });
         let began = time_of(Duration::from_millis(words[8].into()), now).filter(|_| words[8] != UNKNOWN_AGE);
-        let is_node = origin != PeerId::NONE && !origin.is_contact();
-        (is_node && (first == last || Gap::between(&first, &last).is_some())).then_some(Run { first, last, began })
+        (is_node(origin) && (first == last || Gap::between(&first, &last).is_some())).then_some(Run { first, last, began })
     });
     (wanted, runs)
 }

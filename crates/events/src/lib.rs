@@ -29,6 +29,9 @@
 //!   restores its stamps and clock, and delivers the events sent while it was down, provided that its peers still store them.
 //! * **Dissemination.** A [`Spread`] strategy decides where copies are sent. [`Relay`] is the built-in gossip, and [`Carried`]
 //!   delegates to a separate protocol. Digests and neighbour checks repair gaps with either strategy.
+//! * **Load.** Above 250 events per second, [`Relay`]'s events are collected for 6 ms and forwarded together, with half as many
+//!   copies. Events whose serials were skipped are requested by datagram. The window limits the sustainable rate, and
+//!   [`Events::with_max_rate`] enlarges it.
 //! * **Loss.** An event can be repaired as long as some node stores it. [`Events::missed`] counts the events that the peers
 //!   evicted before they reached the local node.
 //! * **Coverage.** The origin can track which nodes have delivered an event. Each node reports for its subtree of the infection
@@ -38,6 +41,7 @@
 //!
 //! [`Relay`] documents the measured cost and latency, and `docs/papers/events.md` cites the sources.
 
+mod batch;
 mod bitmap;
 mod broadcast;
 mod carried_event;
@@ -59,6 +63,8 @@ mod message;
 mod neighbour_check;
 mod notation;
 mod persistence;
+mod rate;
+mod retransmission;
 mod session;
 mod spread;
 mod store;
@@ -77,6 +83,7 @@ pub use events::{Event, Events, Timer};
 pub use id::{EventId, ParseEventIdError, Stamp};
 pub use infection::{Infection, InfectionState};
 pub use message::{Answer, Have, Hello, Message, Reply, Report, Trace};
+pub use rate::MaxRate;
 pub use spread::{Carried, Relay, Spread, SpreadMode};
 pub use store::Store;
 pub use user_event::{Delivered, Refused, UserEvent, Wait};

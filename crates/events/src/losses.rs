@@ -14,12 +14,13 @@ use crate::config::Config;
 use crate::id::Stamp;
 use crate::ledger::{Gap, Ledger, Run};
 use bruit_proto::{Time, mutant};
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
 /// Maximum number of ranges of skipped Lamport times that are remembered, 64 kB in total.
 const MAX_RANGES: usize = 4_096;
-/// Maximum number of stamps that wait to be examined: a restored window, and as many reported ones.
+/// Maximum number of stamps that wait to be examined, in addition to the restored ones: both ends of each run of a full ledger.
 const MAX_PENDING: usize = 2 * Config::MAX_WINDOW;
 
 /// The evidence that an event exists.
@@ -43,6 +44,8 @@ pub(crate) struct Losses {
     ledger: Ledger,
     /// Known events that are not in the window and have not been examined.
     pending: BTreeMap<Stamp, Evidence>,
+    /// The number of stamps that were pending when the process started.
+    restored: usize,
     /// Skipped Lamport times that were counted and not yet attributed to an origin, in ascending order.
     unattributed: Vec<Range<u64>>,
     /// Reported events that entered the ledger since [`take_reported`](Losses::take_reported) was last called.
@@ -55,6 +58,7 @@ impl Losses {
         self.join(examined);
         self.pending = known.collect();
         self.examine_pending(|stamp| stamp.ltime <= examined);
+        self.restored = self.pending.len();
         self.reported.clear();
     }
 
@@ -80,10 +84,11 @@ impl Losses {
     }
 
     /// Returns the ledger to report to peers. It includes what an earlier process received, which the window no longer holds.
-    pub(crate) fn ledger(&self) -> Ledger {
-        let mut ledger = self.ledger.clone();
+    /// That takes a copy, but only between a restart and the examination of the restored stamps.
+    pub(crate) fn ledger(&self) -> Cow<'_, Ledger> {
+        let mut ledger = Cow::Borrowed(&self.ledger);
         for (stamp, _) in self.pending.iter().filter(|(_, evidence)| matches!(evidence, Evidence::Received(_))) {
-            ledger.insert(*stamp, None);
+            ledger.to_mut().insert(*stamp, None);
         }
         ledger
     }
@@ -106,7 +111,8 @@ impl Losses {
         // The start of a run that spans the baseline does not show how many of its events came after the baseline.
         let ends = [run.first, run.last].into_iter().filter(|stamp| stamp.ltime > baseline && !is_in_window(stamp));
         let known = self.pending.len();
-        for stamp in ends.filter(|stamp| !self.ledger.contains(stamp)).take(MAX_PENDING.saturating_sub(known)) {
+        let room = (self.restored + MAX_PENDING).saturating_sub(known);
+        for stamp in ends.filter(|stamp| !self.ledger.contains(stamp)).take(room) {
             self.pending.entry(stamp).or_insert(evidence);
         }
         self.pending.len() > known

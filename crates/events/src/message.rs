@@ -33,7 +33,7 @@ pub enum Message {
     Busy,
     /// A coverage report for the sender's subtree.
     Report(Report),
-    /// The response to a [`Report`](Message::Report).
+    /// The response to a [`Report`](Message::Report). [`Answer::NotMine`] with the sequence number 0 requests the event instead.
     Answer {
         /// The event that the report was about.
         id: EventId,

@@ -4,8 +4,11 @@
 //! ```text
 //! received event   key: ltime 8 | origin 8 | serial 4   value: empty
 //! reported event   key: the same                        value: 1
-//! join marker      key: ltime 8 | zeros 12              value: empty, or join wall time 8 | losses counted up to ltime 8
+//! join marker      key: ltime 8 | zeros 12              value: empty, or join wall time 8 | losses counted up to ltime 8 [| stamps 8]
 //! ```
+//!
+//! The stamps of a full window are kept, and at least 4,096. If there are more than that, the marker records their number, so that
+//! a process with another window size knows how far back they are complete.
 //!
 //! Besides the newest stamps, one older or reported stamp is kept for each origin. The next process counts lost serials from it.
 //!
@@ -20,8 +23,8 @@ use crate::spread::Spread;
 use bruit_proto::{Batch, Context, Duration, PeerId, PersistError, Reader, Receipt, Restored, Wall, mutant};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Maximum number of persisted stamps: one for each event of the largest window, 20 bytes each.
-const MAX_STAMPS: usize = Config::MAX_WINDOW;
+/// The number of stamps that are persisted unless the window is larger, 20 bytes each.
+const MIN_STAMPS: usize = Config::MAX_WINDOW;
 /// Maximum number of origins for which an anchor is stored.
 const MAX_ANCHORS: usize = Config::MAX_WINDOW;
 /// The value of the row of an event that was not received.
@@ -34,6 +37,12 @@ const FLUSH_DELAY: Duration = Duration::from_millis(200);
 pub(crate) struct Persistence {
     /// The newest events that this or an earlier process received.
     stamps: BTreeSet<Stamp>,
+    /// The oldest stamp, if older ones may have been dropped. Whether an event below it was received is unknown.
+    horizon: Option<Stamp>,
+    /// The number of stamps that the marker records, or [`MIN_STAMPS`] if it records none.
+    recorded_len: usize,
+    /// Whether this process has persisted the restored stamps again.
+    has_rewritten: bool,
     /// For each origin, the newest event that was dropped from `stamps` or that a peer reported.
     anchors: BTreeMap<PeerId, Stamp>,
     /// The join marker, a stamp above all events known to precede the join. Its origin is `PeerId::NONE`, so no event has it.
@@ -69,11 +78,16 @@ impl Persistence {
         }
     }
 
-    fn drop_oldest_stamps(&mut self) {
-        while self.stamps.len() > MAX_STAMPS
-            && let Some(oldest) = self.stamps.pop_first()
+    /// Keeps the newest `max` stamps, and none below the horizon.
+    fn drop_oldest_stamps(&mut self, max: usize) {
+        while let Some(oldest) = self.stamps.first().copied()
+            && (self.stamps.len() > max || Some(oldest) < self.horizon)
         {
+            self.stamps.pop_first();
             self.set_anchor(oldest);
+        }
+        if self.stamps.len() == max {
+            self.horizon = self.stamps.first().copied();
         }
     }
 
@@ -96,11 +110,6 @@ impl Persistence {
         self.stamps.contains(stamp) || self.marker == Some(*stamp) || self.anchors.get(&stamp.id.origin) == Some(stamp)
     }
 
-    /// Returns the oldest stamp, if older ones may have been dropped.
-    fn horizon(&self) -> Option<Stamp> {
-        self.stamps.first().copied().filter(|_| self.stamps.len() >= MAX_STAMPS)
-    }
-
     /// Moves the join marker above a Lamport time. `joined_at` applies if there is no marker yet.
     fn raise_marker<S: Spread>(&mut self, cx: &mut Context<'_, Events<S>>, ltime: u64, joined_at: Wall) {
         let marker = Stamp { ltime: ltime + 1, id: EventId { origin: PeerId::NONE, serial: 0 } };
@@ -115,11 +124,26 @@ impl Persistence {
         }
     }
 
+    /// Adds to the next batch what is needed to restore more than [`MIN_STAMPS`].
+    fn record_len(&mut self) {
+        let len = self.stamps.len().max(MIN_STAMPS);
+        if let Some(marker) = self.marker.filter(|_| len != self.recorded_len) {
+            self.recorded_len = len;
+            self.put.insert(marker);
+        }
+        // Some restored stamps may only have been written ahead, and a driver may keep fewer such keys than the window holds.
+        if len > MIN_STAMPS && !std::mem::replace(&mut self.has_rewritten, true) {
+            self.put.extend(&self.stamps);
+        }
+    }
+
     fn value_of(&self, stamp: &Stamp) -> Vec<u8> {
         if stamp.id.origin != PeerId::NONE {
             return if self.stamps.contains(stamp) { Vec::new() } else { REPORTED.to_vec() };
         }
-        [self.joined_at.map_or(u64::MAX, |wall| wall.0), self.losses_counted_to].map(u64::to_be_bytes).concat()
+        let len = (self.recorded_len > MIN_STAMPS).then_some(self.recorded_len as u64);
+        let fields = [self.joined_at.map_or(u64::MAX, |wall| wall.0), self.losses_counted_to];
+        fields.into_iter().chain(len).flat_map(u64::to_be_bytes).collect()
     }
 
     /// Restores a join marker. Markers must be restored in ascending order. One that was only written ahead has no value.
@@ -129,6 +153,7 @@ impl Persistence {
         if let (Ok(joined_at), Ok(counted_to)) = (input.u64(), input.u64()) {
             self.joined_at = (joined_at != u64::MAX).then_some(Wall(joined_at));
             self.losses_counted_to = counted_to;
+            self.recorded_len = input.u64().ok().and_then(|len| usize::try_from(len).ok()).unwrap_or(0).max(MIN_STAMPS);
         }
     }
 }
@@ -136,7 +161,7 @@ impl Persistence {
 impl<S: Spread> Events<S> {
     /// Enables persistence, starting from the rows that earlier processes of this node left. Unreadable rows are counted.
     pub fn with_persistence(mut self, restored: &Restored) -> Self {
-        let mut persistence = Persistence { flush_delay: FLUSH_DELAY, ..Persistence::default() };
+        let mut persistence = Persistence { flush_delay: FLUSH_DELAY, recorded_len: MIN_STAMPS, ..Persistence::default() };
         let mut clock = 0;
         for (key, value) in restored.iter() {
             match decode_key(key) {
@@ -156,10 +181,12 @@ impl<S: Spread> Events<S> {
             }
         }
         self.clock.witness_clamped(clock);
-        persistence.drop_oldest_stamps();
+        // Fewer stamps than recorded were left by an earlier release, which keeps only the minimum.
+        let is_complete = persistence.stamps.len() >= persistence.recorded_len;
+        persistence.drop_oldest_stamps(if is_complete { persistence.recorded_len } else { MIN_STAMPS });
         if let Some(marker) = persistence.marker {
             persistence.restored_marker = Some(marker);
-            let horizon = persistence.horizon().map_or(0, |oldest| oldest.ltime);
+            let horizon = persistence.horizon.map_or(0, |oldest| oldest.ltime);
             let examined = marker.ltime.saturating_sub(1).max(horizon).max(persistence.losses_counted_to).min(self.clock.now());
             let anchors = persistence.anchors.values().map(|stamp| (*stamp, Evidence::Reported(None)));
             let known = anchors.chain(persistence.stamps.iter().map(|stamp| (*stamp, Evidence::Received(None))));
@@ -174,7 +201,7 @@ impl<S: Spread> Events<S> {
     pub(crate) fn was_sent_while_down(&self, stamp: &Stamp, age: Duration, now: Wall) -> bool {
         let Some(persistence) = &self.persistence else { return false };
         let Some(marker) = persistence.restored_marker else { return false };
-        if Some(*stamp) < persistence.horizon() {
+        if Some(*stamp) < persistence.horizon {
             return false;
         }
         // The stamp is below the marker if the sender's clock was behind, as after a restart of the whole cluster. In that case
@@ -198,7 +225,7 @@ impl<S: Spread> Events<S> {
             cx.write_ahead(encode_key(&stamp));
         }
         persistence.schedule_put(cx, stamp);
-        persistence.drop_oldest_stamps();
+        persistence.drop_oldest_stamps(self.config.window.max(MIN_STAMPS));
         true
     }
 
@@ -238,8 +265,9 @@ impl<S: Spread> Events<S> {
         persistence.schedule_put(cx, marker);
     }
 
-    /// Prepares for a graceful leave by persisting pending and future changes without delay.
+    /// Prepares for a graceful leave by sending the waiting events, and by persisting pending and future changes without delay.
     pub fn leave(&mut self, cx: &mut Context<'_, Self>) {
+        self.send_batch(cx);
         if let Some(persistence) = &mut self.persistence {
             persistence.flush_delay = Duration::ZERO;
         }
@@ -253,6 +281,7 @@ impl<S: Spread> Events<S> {
         else {
             return;
         };
+        persistence.record_len();
         let (put, delete) = (std::mem::take(&mut persistence.put), std::mem::take(&mut persistence.delete));
         let mut batch: Batch = put.iter().map(|stamp| (encode_key(stamp), Some(persistence.value_of(stamp)))).collect();
         batch.extend(delete.iter().map(|stamp| (encode_key(stamp), None)));

@@ -25,8 +25,9 @@ impl<S: Spread> Events<S> {
     /// Returns whether a session may skip the backoff.
     ///
     /// The backoff avoids repeating a session for a mismatch that it cannot fix. It must not delay a new mismatch that persists.
+    /// Under load, events in flight make every digest differ, so any mismatch may be new.
     fn is_urgent(&self, now: Time) -> bool {
-        self.matched_since_session && self.mismatch_persists(now)
+        (self.matched_since_session || self.batch.is_under_load(now)) && self.mismatch_persists(now)
     }
 
     /// Starts a repair session, unless one is in progress or the last one was too recent. Returns its stream.
@@ -51,7 +52,8 @@ impl<S: Spread> Events<S> {
 
     pub(crate) fn on_opened(&mut self, cx: &mut Context<'_, Self>, stream: StreamId) {
         if let Some(session) = self.sessions.get(stream).filter(|session| session.is_connecting()) {
-            let hello = session.state.hello(&self.store, self.clock.now());
+            let in_flight = self.store.entries().rev().take_while(|stored| stored.age(cx.now) < self.config.quiet).count();
+            let hello = session.state.hello(&self.store, self.clock.now(), in_flight);
             session.queue_message(Message::Hello(hello));
             cx.wake(stream);
         }
@@ -83,13 +85,9 @@ impl<S: Spread> Events<S> {
                     self.counters.too_far += 1;
                     return cx.reject(from, "event from too far ahead");
                 }
-                let stamp = event.stamp;
-                let seen = self.receive_event(
-                    cx,
-                    event,
-                    Arrival { age: Duration::from_millis(age.into()), via: peer, hop },
-                    Transport::Repair,
-                );
+                let (stamp, age) = (event.stamp, Duration::from_millis(age.into()));
+                let seen = self.receive_event(cx, event, Arrival { age, via: peer, hop }, Transport::Repair);
+                self.on_repaired(cx.now, age);
                 if let Some(session) = self.sessions.get(stream) {
                     session.transferred |= seen == Seen::New;
                     session.state.on_received(&stamp);
@@ -156,9 +154,20 @@ impl<S: Spread> Events<S> {
     pub(crate) fn fill_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, room: &mut Room<'_, Message>) {
         let Some(session) = self.sessions.get(stream) else { return };
         let event = |stamp: &Stamp| self.store.get(stamp).map(|stored| stored.message(cx.now));
-        self.counters.repaired += session.fill(room, Message::clone, event).len() as u64;
+        let sent = session.fill(room, Message::clone, event);
         if session.is_done() {
             cx.set(Timer::Finish, Duration::ZERO);
+        }
+        self.counters.repaired += sent.len() as u64;
+        if let Some(oldest) = sent.iter().min().and_then(|stamp| self.store.get(stamp)) {
+            self.on_repaired(cx.now, oldest.age(cx.now));
+        }
+    }
+
+    /// Handles an event that a session transfers in either direction. It was lost if it is too old to be in flight.
+    fn on_repaired(&mut self, now: Time, age: Duration) {
+        if age >= self.config.quiet {
+            self.batch.on_loss(now);
         }
     }
 

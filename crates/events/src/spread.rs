@@ -12,9 +12,14 @@ pub trait Spread {
     /// Handles a new event, received from `from` or published locally. Appends to `out` the peers to send it to immediately.
     fn news(&mut self, stamp: Stamp, from: Option<PeerId>, me: PeerId, peers: &dyn Peers, rng: &mut Rng, out: &mut Vec<PeerId>);
 
-    /// Handles a new event that arrived by IP multicast, and therefore is not forwarded immediately.
+    /// Handles a new event that the strategy need not forward, because it arrived by IP multicast or is sent in a batch.
     fn overheard(&mut self, stamp: Stamp) {
         let _ = stamp;
+    }
+
+    /// Returns whether [`Events`](crate::Events) may bypass the strategy under load, and forward events in batches itself.
+    fn allows_batching(&self) -> bool {
+        false
     }
 
     /// Handles a duplicate from `from`. It counts towards the transmit limit, and shows that this peer needs no copy.
@@ -65,6 +70,7 @@ pub struct Carried {
 ///
 /// A new event is sent immediately to both ring neighbours and a few random peers ([`bruit_kit::targets`]). It is then
 /// piggybacked on other packets until the copies sent and received reach a transmit limit that grows with log n.
+/// Under load, events are forwarded in batches instead.
 ///
 /// The table shows the cost and latency of one 64-byte event, including checks and repair, with link delays of 0.5-2 ms and 20
 /// bytes of envelope per packet. `tests/stories/spread.txt` has the full table. No node was missed in 2,000 trials per row.
@@ -130,6 +136,10 @@ impl Spread for Relay {
         if let Some(outgoing) = &mut self.outgoing {
             outgoing.push(stamp);
         }
+    }
+
+    fn allows_batching(&self) -> bool {
+        true
     }
 
     fn again(&mut self, stamp: Stamp, from: Option<PeerId>, peers: u32) {
@@ -232,6 +242,9 @@ impl Spread for SpreadMode {
     }
     fn overheard(&mut self, stamp: Stamp) {
         self.as_mut().overheard(stamp);
+    }
+    fn allows_batching(&self) -> bool {
+        self.as_dyn().allows_batching()
     }
     fn again(&mut self, stamp: Stamp, from: Option<PeerId>, peers: u32) {
         self.as_mut().again(stamp, from, peers);

@@ -1,20 +1,16 @@
 //! The window of recent events, used for deduplication and repair.
 
-use crate::id::Stamp;
+use crate::id::{EventId, Stamp};
 use crate::ledger::{Run, time_of};
 use crate::losses::Losses;
 use crate::message::Message;
+use crate::rate::{RATE_DIVISOR, Throttle};
 use crate::user_event::{UserEvent, Wait};
 use bruit_kit::{DedupWindow, Seen};
 use bruit_proto::{PeerId, Time};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
-
-/// The minimum time for which an event should stay in the window: one second to detect a gap under load, and another for the
-/// repair session.
-const MIN_RETENTION: Duration = Duration::from_secs(2);
-/// The event rate is measured over this fraction of the window and of [`MIN_RETENTION`]: 512 events in 250 ms by default.
-const RATE_DIVISOR: u32 = 8;
 
 /// An event in the window, with the circumstances of its arrival.
 #[derive(Clone, Debug)]
@@ -46,7 +42,7 @@ pub(crate) enum Transport {
     Group,
     /// A carrier protocol.
     Carried,
-    /// A repair session. Repaired events are not relayed.
+    /// A repair session. Repaired events are relayed only under load.
     Repair,
 }
 
@@ -81,23 +77,43 @@ impl StoredEvent {
 #[derive(Debug)]
 pub struct Store {
     window: DedupWindow<Stamp, StoredEvent>,
+    /// The Lamport time of each stored event.
+    ltimes: BTreeMap<EventId, u64>,
     /// The wrapping sum of the hashes of all stored stamps.
     sum: u64,
     evicted: u64,
+    /// The stamps of the events that were evicted last, in ascending order. They cover 250 ms at the highest rate.
+    last_evicted: VecDeque<Stamp>,
     pub(crate) losses: Losses,
+    throttle: Throttle,
     max_len: usize,
-    max_bytes: usize,
 }
 
 impl Store {
     pub(crate) fn new(max_len: usize, max_bytes: usize) -> Store {
-        Store { window: DedupWindow::new(max_len, max_bytes), sum: 0, evicted: 0, losses: Losses::default(), max_len, max_bytes }
+        Store {
+            window: DedupWindow::new(max_len, max_bytes),
+            ltimes: BTreeMap::new(),
+            sum: 0,
+            evicted: 0,
+            last_evicted: VecDeque::new(),
+            losses: Losses::default(),
+            throttle: Throttle::new(max_len, max_bytes),
+            max_len,
+        }
+    }
+
+    pub(crate) fn max_len(&self) -> usize {
+        self.max_len
     }
 
     pub(crate) fn insert(&mut self, stored: StoredEvent) -> Seen {
         let (stamp, cost) = (stored.event.stamp, stored.event.size());
+        let (now, age) = (stored.received_at, stored.arrival.age);
         let seen = self.window.insert(stamp, stored, cost);
         if seen == Seen::New {
+            self.ltimes.insert(stamp.id, stamp.ltime);
+            self.throttle.record(now, age, cost);
             self.sum = self.sum.wrapping_add(stamp.hash());
             self.shrink();
         }
@@ -116,7 +132,12 @@ impl Store {
     fn shrink(&mut self) {
         while let Some((stamp, stored)) = self.window.shrink() {
             self.sum = self.sum.wrapping_sub(stamp.hash());
+            self.ltimes.remove(&stamp.id);
             self.evicted += 1;
+            if self.last_evicted.len() >= self.max_len.div_ceil(RATE_DIVISOR) {
+                self.last_evicted.pop_front();
+            }
+            self.last_evicted.push_back(stamp);
             self.losses.examine(stamp, stored.sent(), stored.sent_to_member);
         }
     }
@@ -136,15 +157,7 @@ impl Store {
 
     /// Returns how long to wait until the rate limit allows another event, or `None` if it allows one now.
     pub(crate) fn throttle_delay(&self, now: Time) -> Option<Duration> {
-        let (mut len, mut bytes) = (0, 0);
-        for stored in self.entries().rev() {
-            let left = (MIN_RETENTION / RATE_DIVISOR).checked_sub(stored.age(now)).filter(|left| !left.is_zero())?;
-            (len, bytes) = (len + RATE_DIVISOR as usize, bytes + RATE_DIVISOR as usize * stored.event.size());
-            if len >= self.max_len || bytes >= self.max_bytes {
-                return Some(left);
-            }
-        }
-        None
+        self.throttle.delay(now)
     }
 
     /// Returns the digest of the window: the upper 32 bits of the sum of all stamp hashes. It is zero for an empty window.
@@ -186,6 +199,16 @@ impl Store {
         self.window.get(stamp)
     }
 
+    pub(crate) fn find(&self, id: EventId) -> Option<&StoredEvent> {
+        self.get(&Stamp { ltime: *self.ltimes.get(&id)?, id })
+    }
+
+    /// Returns the next lower serial among the stored events of the same origin.
+    pub(crate) fn previous_serial(&self, id: EventId) -> Option<u32> {
+        let (previous, _) = self.ltimes.range(..id).next_back()?;
+        (previous.origin == id.origin).then_some(previous.serial)
+    }
+
     pub(crate) fn entries(&self) -> impl DoubleEndedIterator<Item = &StoredEvent> {
         self.window.iter().map(|(_, stored)| stored)
     }
@@ -196,8 +219,23 @@ impl Store {
 
     /// Returns the digest of the events whose Lamport time is below `ltime`.
     pub(crate) fn digest_before(&self, ltime: u64) -> u32 {
+        digest(self.sum_before(ltime))
+    }
+
+    /// Returns whether a peer's digest of its events below `ltime` shows no difference that could be repaired.
+    ///
+    /// Under load, the window moves while the digest is in flight. So the digest also matches if it includes the events above
+    /// the peer's `floor` that were just evicted here.
+    pub(crate) fn matches_before(&self, ltime: u64, floor: Option<Stamp>, peer_digest: u32) -> bool {
+        let stored = self.sum_before(ltime);
+        let evicted = self.last_evicted.iter().rev().take_while(|stamp| Some(**stamp) > floor);
+        let with_evicted = evicted.filter(|stamp| stamp.ltime < ltime).fold(stored, |sum, stamp| sum.wrapping_add(stamp.hash()));
+        [stored, with_evicted].map(digest).contains(&peer_digest)
+    }
+
+    fn sum_before(&self, ltime: u64) -> u64 {
         let newer = self.stamps().rev().take_while(|stamp| stamp.ltime >= ltime);
-        digest(newer.fold(self.sum, |sum, stamp| sum.wrapping_sub(stamp.hash())))
+        newer.fold(self.sum, |sum, stamp| sum.wrapping_sub(stamp.hash()))
     }
 }
 

@@ -17,7 +17,7 @@ impl<S: Spread> Events<S> {
 
     /// Returns how an event reached the local node, or `None` if it is not stored.
     pub fn traced(&self, id: EventId, now: bruit_proto::Time) -> Option<Trace> {
-        let stored = self.store.entries().rev().find(|stored| stored.event.stamp.id == id)?;
+        let stored = self.store.find(id)?;
         Some(Trace { via: stored.arrival.via, hop: stored.arrival.hop, held: millis(now.since(stored.received_at)) })
     }
 

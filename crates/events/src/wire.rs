@@ -2,8 +2,9 @@
 
 use crate::config::Config;
 use crate::coverage_tracker::{MAX_IDS, MAX_NAMED};
-use crate::id::{EventId, Stamp};
+use crate::id::{EventId, Stamp, is_node};
 use crate::message::{Answer, Have, Hello, Message, Reply, Report, Trace};
+use crate::rate::MaxRate;
 use crate::user_event::UserEvent;
 use bruit_proto::{Malformed, PeerId, Reader, Wire, put_bytes, put_varint, varint_size};
 use std::sync::Arc;
@@ -20,6 +21,11 @@ const REPORT: u8 = 40;
 const ANSWER: u8 = 41;
 const TRACE: u8 = 42;
 const TRACED: u8 = 43;
+
+/// Maximum length of a list of fingerprints that every release accepts.
+pub(crate) const MAX_LIST: usize = Config::MAX_WINDOW;
+/// Maximum length of a list of older events. With one other list, it takes 216 KiB of a frame's 256.
+const MAX_LONG_LIST: usize = MaxRate::MAX.window();
 
 const ANSWERS: [Answer; 4] = [Answer::Taken, Answer::NotMine, Answer::OtherView, Answer::Over];
 
@@ -44,6 +50,7 @@ const ANSWERS: [Answer; 4] = [Answer::Taken, Answer::NotMine, Answer::OtherView,
 ///    have    0 count varint | 1 ids: count varint (at most 128), 8 each | 2 view 4, bits: length varint (at most 250), bytes
 ///    floor   0, or 1 and a stamp
 ///    list    count varint (at most 4,096), then fingerprints, 4 each; a want list may end with a ledger trailer (`ledger.rs`)
+///              the rest list and message 36 may hold 51,200 if the hello allows it (`difference.rs`)
 ///    key, glob, name, payload: length varint, then bytes (at most 128, 128, 128, 900; the event at most 1,100 in all)
 /// ```
 impl Wire for Message {
@@ -125,16 +132,16 @@ impl Wire for Message {
                 floor: floor(input)?,
                 salt: input.u32()?,
                 since: input.varint()?,
-                recent: fingerprints(input)?,
+                recent: fingerprints(input, MAX_LIST)?,
                 older: input.u32()?,
             }),
             REPLY => Message::Reply(Reply {
                 clock: input.varint()?,
                 floor: floor(input)?,
-                want: fingerprints(input)?,
-                rest: flag(input)?.then(|| fingerprints(input)).transpose()?,
+                want: fingerprints(input, MAX_LIST)?,
+                rest: flag(input)?.then(|| fingerprints(input, MAX_LONG_LIST)).transpose()?,
             }),
-            WANT => Message::Want(fingerprints(input)?),
+            WANT => Message::Want(fingerprints(input, MAX_LONG_LIST)?),
             BUSY => Message::Busy,
             CHECK => Message::Check,
             CHECKED => Message::Checked,
@@ -185,7 +192,7 @@ fn id(input: &mut Reader<'_>) -> Result<EventId, Malformed> {
 
 fn node(input: &mut Reader<'_>) -> Result<PeerId, Malformed> {
     let peer = PeerId(input.u64()?);
-    if peer == PeerId::NONE || peer.is_contact() { Err(Malformed("no node has this id")) } else { Ok(peer) }
+    if is_node(peer) { Ok(peer) } else { Err(Malformed("no node has this id")) }
 }
 
 fn varint_u32(input: &mut Reader<'_>) -> Result<u32, Malformed> {
@@ -270,9 +277,9 @@ fn floor(input: &mut Reader<'_>) -> Result<Option<Stamp>, Malformed> {
     flag(input)?.then(|| Stamp::decode(input)).transpose()
 }
 
-fn fingerprints(input: &mut Reader<'_>) -> Result<Vec<u32>, Malformed> {
+fn fingerprints(input: &mut Reader<'_>, max: usize) -> Result<Vec<u32>, Malformed> {
     let count = input.varint()?;
-    if count > Config::MAX_WINDOW as u64 {
+    if count > max as u64 {
         return Err(Malformed("more prints than a window holds"));
     }
     let bytes = input.take(4 * count as usize)?;
@@ -385,6 +392,10 @@ mod tests {
         let error_for = |bytes: &[u8]| Message::decode(&mut Reader::new(bytes)).unwrap_err().0;
         assert_eq!(error_for(&[WANT, 0xFF, 0xFF, 0xFF, 0x7F]), "more prints than a window holds");
         assert_eq!(error_for(&[31]), Malformed::UNKNOWN.0);
+        // A reply repeats the recent list, so a long one would make it exceed a frame.
+        let mut hello = Vec::new();
+        Message::Hello(Hello { clock: 1, floor: None, salt: 1, since: 1, recent: vec![1; 4_097], older: 0 }).encode(&mut hello);
+        assert_eq!(error_for(&hello), "more prints than a window holds");
         let mut out = Vec::new();
         event(901, Filter::all()).encode(&mut out);
         assert_eq!(error_for(&out), "longer than its bound");

@@ -179,6 +179,13 @@ impl Core {
         self
     }
 
+    /// Sizes the event window for `rate`. Call this before the node starts. See [`Events::with_max_rate`].
+    #[must_use]
+    pub fn with_max_event_rate(mut self, rate: events::MaxRate) -> Core {
+        self.events = self.events.with_max_rate(rate);
+        self
+    }
+
     /// Sets the membership mode. Call this before the node starts and after [`with_persistence`](Core::with_persistence).
     ///
     /// In any mode other than [`Membership::Full`], Plumtree disseminates events and [`CoreConfig::spread`] is ignored.

@@ -48,6 +48,13 @@ impl Full {
         Beside::with(seed, core, history, None)
     }
 
+    /// Sizes the event window for `rate`. Call this before the node starts. See [`Core::with_max_event_rate`].
+    #[must_use]
+    pub fn with_max_event_rate(mut self, rate: bruit_events::MaxRate) -> Full {
+        self.core = self.core.with_max_event_rate(rate);
+        self
+    }
+
     /// Sets the membership mode. Call this before the node starts. See [`Core::with`].
     ///
     /// # Panics

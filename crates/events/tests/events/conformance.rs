@@ -42,6 +42,7 @@ fn samples() -> Vec<Message> {
         report(2, Have::Bits { view: 7, bits: vec![0xFF] }),
         Message::Answer { id: id(1), seq: 1, answer: Answer::Taken },
         Message::Answer { id: id(2), seq: 2, answer: Answer::OtherView },
+        Message::Answer { id: id(2), seq: 0, answer: Answer::NotMine },
         Message::Trace(id(2)),
         Message::Traced { id: id(3), trace: Some(Trace { via: Some(PeerId(1)), hop: 3, held: 7 }) },
     ]
