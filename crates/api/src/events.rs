@@ -160,7 +160,7 @@ pub(crate) fn operations() -> Vec<Operation> {
             )
             .problem(
                 429,
-                "The event was not sent, because for five seconds the cluster has exceeded 2,000 events per second, the \
+                "The event was not sent, because for five seconds the cluster has exceeded `events.max_rate`, the \
                  highest rate at which delivery is assured. `Retry-After` gives the time to wait.",
             ),
         Operation::new("get", "/v1/events/tree")

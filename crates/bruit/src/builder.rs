@@ -12,6 +12,7 @@ use crate::node::settings::Builder;
 use crate::runtime::address;
 use crate::runtime::driver::{Bound, Local};
 use crate::types::error::StartError;
+use bruit_stacks::events::MaxRate;
 use bruit_stacks::{CoreConfig, Full, Membership, history};
 use bruit_store::Options;
 use starting::{Contents, Starting};
@@ -62,7 +63,7 @@ impl Builder {
     }
 
     async fn assemble(self) -> Result<Starting, StartError> {
-        let Builder { driver, config, membership, seeds, features: settings } = self;
+        let Builder { driver, config, max_event_rate, membership, seeds, features: settings } = self;
         config.events.check()?;
         let (tags, has_disk) = (driver.tags(), driver.has_data_dir());
         let mut features = Features::prepare(&Plan { settings: &settings, membership, tags: &tags, seeds: &seeds, has_disk })?;
@@ -78,7 +79,10 @@ impl Builder {
         };
         let finish = move |bound: Bound, Contents { loaded, is_new, mut features }| {
             let mut extensions = Extensions::default();
-            let make = |local: &mut Local| features.install(base_stack(config, membership, local), local, &mut extensions);
+            let make = |local: &mut Local| {
+                let full = base_stack(config, max_event_rate, membership, local);
+                features.install(full, local, &mut extensions)
+            };
             let handle = bound.run(loaded, make, (from_stack_event, map_mismatch, rewrite_log), report_missed())?;
             let node = Node::new(handle, extensions);
             features.start(&node);
@@ -118,7 +122,10 @@ fn rewrite_log(full: &mut Full, cx: &mut bruit_proto::Context<'_, Full>) {
 }
 
 /// Creates the stack to which features are added: membership, events and the history.
-pub(crate) fn base_stack(config: CoreConfig, membership: Membership, local: &Local) -> Full {
-    Full::full(local.seed, config, history::Config::default(), Arc::clone(&local.record), &local.restored)
-        .with_membership(membership, Arc::default())
+pub(crate) fn base_stack(config: CoreConfig, max_event_rate: Option<MaxRate>, membership: Membership, local: &Local) -> Full {
+    let mut full = Full::full(local.seed, config, history::Config::default(), Arc::clone(&local.record), &local.restored);
+    if let Some(rate) = max_event_rate {
+        full = full.with_max_event_rate(rate);
+    }
+    full.with_membership(membership, Arc::default())
 }

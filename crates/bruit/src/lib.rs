@@ -126,7 +126,7 @@ pub use bruit_stacks as stacks;
 pub use bruit_stacks::aggregate::Schema;
 #[cfg(feature = "aggregate")]
 pub use bruit_stacks::aggregate::{Config as AggregateConfig, QuantileSketch, Query};
-pub use bruit_stacks::events::{Delivered, EventId, Filter, Infection, InfectionState};
+pub use bruit_stacks::events::{Delivered, EventId, Filter, Infection, InfectionState, MaxRate};
 pub use bruit_stacks::history::{Entry, EntryId, Operation};
 #[cfg(feature = "state")]
 pub use bruit_stacks::state::{

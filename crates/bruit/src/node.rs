@@ -134,6 +134,10 @@ impl Node {
     ///
     /// The cluster as a whole is limited to bursts of 512 events or 128 KiB, and to 2,000 events or 512 KiB a second. Above that
     /// rate, packet loss could lose events permanently, so this call waits for capacity for up to five seconds.
+    /// [`Builder::max_event_rate`](crate::Builder::max_event_rate) raises these limits.
+    ///
+    /// Above 250 events a second, the event may leave this node up to 6 ms after the call returns. [`leave`](Node::leave) sends it
+    /// first, but dropping the node does not.
     ///
     /// # Errors
     /// Returns [`CallError`] if the event is too large, the wait times out, or the node has stopped. Nothing is sent.

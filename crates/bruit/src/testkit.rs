@@ -127,7 +127,7 @@ impl Cluster<Full> {
     /// Creates a cluster of `n` nodes with the default protocol stack.
     pub fn new(n: u32) -> Cluster<Full> {
         let config = CoreConfig::default();
-        let make = move |local: &Local| base_stack(config.clone(), Membership::Full, local);
+        let make = move |local: &Local| base_stack(config.clone(), None, Membership::Full, local);
         Cluster::with_protocol(n, make, Full::join).with_features(|_| {})
     }
 

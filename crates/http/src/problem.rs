@@ -159,7 +159,13 @@ impl From<CallError> for Problem {
             CallError::Stopped(_) => (StatusCode::SERVICE_UNAVAILABLE, "stopped"),
             _ => (StatusCode::UNPROCESSABLE_ENTITY, "out-of-bounds"),
         };
-        Problem::new(status, code, error.to_string())
+        let remedy = match error {
+            CallError::Event(events::Refused::Payload { size, .. }) if size <= events::UserEvent::MAX_PAYLOAD => {
+                "; the setting `events.max_payload` raises it"
+            }
+            _ => "",
+        };
+        Problem::new(status, code, format!("{error}{remedy}"))
     }
 }
 

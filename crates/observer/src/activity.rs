@@ -1,6 +1,7 @@
 //! Turns a node's events into the events of `/v1/stream`, and logs those.
 
 use crate::convert::{member, namespace, unix_ms};
+use crate::names::NameCache;
 use bruit::proto::CloseReason;
 use bruit::ring::Health;
 use bruit::{Delivered, Event, Key, Member, Node, PeerId};
@@ -28,26 +29,26 @@ pub(crate) fn to_json(activity: &Activity) -> String {
 }
 
 /// Describes an event of `node`, or returns `None` for events that are only relevant to library users.
-pub(crate) async fn describe(node: &Node, event: &Event) -> Option<Activity> {
+pub(crate) async fn describe(node: &Node, names: &mut NameCache, event: &Event) -> Option<Activity> {
     let now = node.now();
     let of_member = |kind, m: &Member| Activity { member: Some(member(m, now)), ..Activity::new(kind) };
     let of_key = |kind, key: &Key| Activity { namespace: namespace(key), key: Some(key.name.to_string()), ..Activity::new(kind) };
     let activity = match event {
         Event::Up(m) => of_member(Kind::Up, m),
-        Event::Suspect { member, by } => Activity { by: Some(name(node, *by).await), ..of_member(Kind::Suspect, member) },
+        Event::Suspect { member, by } => Activity { by: Some(names.get(node, *by).await), ..of_member(Kind::Suspect, member) },
         Event::Refuted(m) => of_member(Kind::Refuted, m),
         Event::Down(m) => of_member(Kind::Dead, m),
         Event::Left(m) => of_member(Kind::Left, m),
         Event::Changed(m) => of_member(Kind::Changed, m),
-        Event::Delivered(delivery) => delivered(node, delivery).await,
+        Event::Delivered(delivery) => delivered(node, names, delivery).await,
         Event::Quiet(id) => {
             Activity { id: Some(id.to_string()), state: Some(InfectionState::Removed), ..Activity::new(Kind::Infection) }
         }
         Event::State { node: by, key, value } => {
-            Activity { node: Some(name(node, *by).await), value: Some(value.to_string()), ..of_key(Kind::State, key) }
+            Activity { node: Some(names.get(node, *by).await), value: Some(value.to_string()), ..of_key(Kind::State, key) }
         }
         Event::StateRemoved { node: by, key } => {
-            Activity { node: Some(name(node, *by).await), ..of_key(Kind::StateRemoved, key) }
+            Activity { node: Some(names.get(node, *by).await), ..of_key(Kind::StateRemoved, key) }
         }
         Event::Mismatch { address, why } => {
             Activity { address: Some(address.to_string()), why: Some(why.to_string()), ..Activity::new(Kind::Mismatch) }
@@ -78,17 +79,17 @@ pub(crate) fn lagged(missed: u64) -> Activity {
     Activity { missed: Some(missed), ..Activity::new(Kind::Lagged) }
 }
 
-async fn delivered(node: &Node, delivery: &Delivered) -> Activity {
+async fn delivered(node: &Node, names: &mut NameCache, delivery: &Delivered) -> Activity {
     let (payload, payload_base64) = bytes::encode(&delivery.payload, usize::MAX);
     let via = match delivery.via {
-        Some(peer) => Some(name(node, peer).await),
+        Some(peer) => Some(names.get(node, peer).await),
         None => None,
     };
     Activity {
         id: Some(delivery.id.to_string()),
         name: Some(delivery.name.to_string()),
         ltime: Some(delivery.ltime),
-        from: Some(name(node, delivery.origin).await),
+        from: Some(names.get(node, delivery.origin).await),
         via: Some(via),
         hop: Some(delivery.hop),
         payload,
@@ -107,12 +108,6 @@ async fn join_failed(node: &Node, contact: PeerId, reason: CloseReason) -> Activ
         why: problem.or_else(|| Some(format!("{reason:?}").to_lowercase())),
         ..Activity::new(Kind::JoinFailed)
     }
-}
-
-/// Returns a peer's name, or its id if the name is unknown.
-async fn name(node: &Node, peer: PeerId) -> String {
-    let found = node.handle().inspect(move |core| core.swim().last_known(peer).map(|m| m.record.name().to_owned())).await;
-    found.ok().flatten().unwrap_or_else(|| format!("{peer:?}"))
 }
 
 /// Logs a journal entry at the level that suits its kind.

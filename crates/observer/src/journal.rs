@@ -9,9 +9,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
-/// The maximum number of entries: a window of 4,096 events, and the `infection` entry of each, which follow in one burst after a
-/// partition. One takes about 300 bytes as JSON, or 1.4 kB with the largest payload: at most 12 MiB in total.
-pub(crate) const MAX_ENTRIES: usize = 8192;
+/// The entries kept for each event of the window, which arrives in one burst after a partition: its delivery and its `infection`
+/// entry. One takes about 300 bytes as JSON, or 1.4 kB with the largest payload: at most 12 MiB for the default window of 4,096.
+const ENTRIES_PER_EVENT: usize = 2;
 
 /// The entry kinds that report a member's status change, each with the new status.
 const TRANSITIONS: [(ActivityKind, &str); 4] =
@@ -67,6 +67,7 @@ pub struct Journal {
     /// Identifies this process. Sequence numbers are only meaningful within one session.
     pub(crate) session: u64,
     entries: Mutex<VecDeque<Arc<Entry>>>,
+    max_entries: usize,
     failures: Mutex<JoinFailures>,
     /// The number of member transitions to alive, suspect, dead and left.
     transitions: [AtomicU64; 4],
@@ -75,10 +76,12 @@ pub struct Journal {
 }
 
 impl Journal {
-    pub(crate) fn new(session: u64) -> Journal {
+    /// Creates a journal for nodes with a window of this many events.
+    pub(crate) fn new(session: u64, window: usize) -> Journal {
         Journal {
             session,
             entries: Mutex::default(),
+            max_entries: ENTRIES_PER_EVENT * window,
             failures: Mutex::default(),
             transitions: Default::default(),
             newest: watch::Sender::new(0),
@@ -140,7 +143,7 @@ impl Journal {
         let mut entries = self.entries();
         // Assign the number under the lock, because several nodes may append concurrently.
         let number = self.newest() + 1;
-        if entries.len() == MAX_ENTRIES {
+        if entries.len() == self.max_entries {
             entries.pop_front();
         }
         entries.push_back(Arc::new(Entry { number, kind: data.kind.clone(), data: activity::to_json(data) }));
@@ -160,10 +163,13 @@ impl Journal {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use bruit::EVENT_QUEUE_CAPACITY;
+
+    const MAX_ENTRIES: usize = 8_192;
 
     #[tokio::test]
     async fn slow_reader_gets_the_number_of_missed_entries() {
-        let journal = Journal::new(1);
+        let journal = Journal::new(1, EVENT_QUEUE_CAPACITY);
         (0..MAX_ENTRIES + 10).for_each(|_| journal.add(&Activity::new(ActivityKind::Up)));
         assert!(matches!(journal.next(0).await, ReadResult::Lagged(10)));
         assert!(matches!(journal.next(10).await, ReadResult::Entry(e) if e.number == 11));
@@ -192,7 +198,7 @@ mod tests {
 
     #[tokio::test]
     async fn closed_journal_ends_after_the_last_entry() {
-        let journal = Journal::new(1);
+        let journal = Journal::new(1, EVENT_QUEUE_CAPACITY);
         journal.add(&Activity::new(ActivityKind::Up));
         journal.close();
         assert!(matches!(journal.next(0).await, ReadResult::Entry(_)));
@@ -203,7 +209,7 @@ mod tests {
     #[tokio::test]
     async fn a_window_of_events_and_their_infection_entries_fit() {
         let node = bruit::Node::bind("127.0.0.1:0").start().await.unwrap();
-        let (mut source, journal) = (crate::Observer::source(&node), Journal::new(1));
+        let (mut source, journal) = (crate::Observer::source(&node), Journal::new(1, EVENT_QUEUE_CAPACITY));
         let burst = node.handle().command(|full, cx| {
             let id = full.event(cx, "e", b"", bruit::Filter::default()).unwrap();
             for _ in 0..2 * bruit::EVENT_QUEUE_CAPACITY {

@@ -31,7 +31,7 @@ use bruit_api::activity::{Activity, ActivityKind, Size};
 use bruit_api::demo::SceneResult;
 use bruit_http::Problem;
 use infections::Infections;
-use names::Departed;
+use names::{Departed, NameCache};
 use packets::Packets;
 use std::collections::BTreeMap;
 use std::ops::Deref;
@@ -76,19 +76,26 @@ impl Deref for Observer {
 impl Observer {
     /// Creates an observer for an agent's local node that allows up to `max_streams` open streams.
     pub fn for_agent(node: &Node, membership: Membership, round: Duration, max_streams: usize) -> Observer {
-        let observer = Observer::new(Some(node.name().into()), node.handle().record().session(), membership, round, max_streams);
+        let journal = Journal::new(node.handle().record().session(), node.handle().event_capacity());
+        let observer = Observer::new(Some(node.name().into()), journal, membership, round, max_streams);
         observer.watch(Watched::running(node));
         observer
     }
 
     /// Creates an observer with no local node, for the demo. Add nodes with [`watch`](Observed::watch).
     pub fn for_demo(session: u64, membership: Membership, round: Duration, max_streams: usize) -> Observer {
-        Observer::new(None, session, membership, round, max_streams)
+        Observer::new(None, Journal::new(session, bruit::EVENT_QUEUE_CAPACITY), membership, round, max_streams)
     }
 
-    fn new(local_name: Option<String>, session: u64, membership: Membership, round: Duration, max_streams: usize) -> Observer {
+    fn new(
+        local_name: Option<String>,
+        journal: Journal,
+        membership: Membership,
+        round: Duration,
+        max_streams: usize,
+    ) -> Observer {
         Observer(Arc::new(Observed {
-            journal: Journal::new(session),
+            journal,
             round,
             local_name,
             membership,
@@ -108,16 +115,16 @@ impl Observer {
 
     /// Returns a subscription for [`follow`](Observer::follow) that holds a catch-up after a partition.
     pub fn source(node: &Node) -> Events<Event> {
-        // A window of 4,096 deliveries, one `Quiet` for each, and as much again for state and membership.
-        node.handle().events_with_capacity(4 * bruit::EVENT_QUEUE_CAPACITY)
+        // A window of deliveries, one `Quiet` for each, and as much again for state and membership.
+        node.handle().events_with_capacity(4 * node.handle().event_capacity())
     }
 
     /// Records the events of `node` until it stops. Calls `on_event` with each event before recording it.
     pub async fn follow(&self, node: &Node, mut source: Events<Event>, mut on_event: impl FnMut(&Event)) {
-        let mut departed = Departed::default();
+        let (mut departed, mut names) = (Departed::default(), NameCache::default());
         while let Some(event) = source.next().await {
             on_event(&event);
-            if let Some(mut data) = activity::describe(node, &event).await {
+            if let Some(mut data) = activity::describe(node, &mut names, &event).await {
                 match event {
                     Event::Down(member) | Event::Left(member) => departed.insert(member.record.name()),
                     Event::StateRemoved { node: owner, .. } => {

@@ -38,8 +38,29 @@ impl Names {
     }
 }
 
-/// The maximum number of names in [`Departed`], which take less than 1 MB. Endpoint state tracks no more nodes.
-const MAX_DEPARTED: usize = 10_000;
+/// The maximum number of names in [`Departed`] and in [`NameCache`], each of which takes less than 1 MB. Endpoint state tracks
+/// no more nodes.
+const MAX_NAMES: usize = 10_000;
+
+/// The names of peers that have appeared in events. It saves a round trip to the node's task for each further event.
+#[derive(Default)]
+pub(crate) struct NameCache(BTreeMap<PeerId, String>);
+
+impl NameCache {
+    /// Returns a peer's name, or its id if the name is unknown.
+    pub(crate) async fn get(&mut self, node: &Node, peer: PeerId) -> String {
+        if let Some(name) = self.0.get(&peer) {
+            return name.clone();
+        }
+        let found = node.handle().inspect(move |core| core.swim().last_known(peer).map(|m| m.record.name().to_owned())).await;
+        let Ok(Some(name)) = found else { return format!("{peer:?}") };
+        if self.0.len() == MAX_NAMES {
+            self.0.clear();
+        }
+        self.0.insert(peer, name.clone());
+        name
+    }
+}
 
 /// The names of the members that most recently died or left. The keys of a pruned or expired member are reported as removed
 /// when it is no longer in the member list.
@@ -48,7 +69,7 @@ pub(crate) struct Departed(VecDeque<(PeerId, String)>);
 
 impl Departed {
     pub(crate) fn insert(&mut self, name: &str) {
-        if self.0.len() == MAX_DEPARTED {
+        if self.0.len() == MAX_NAMES {
             self.0.pop_front();
         }
         self.0.push_back((PeerId::named(name), name.to_owned()));

@@ -3,7 +3,7 @@
 use crate::cli::{BenchEventsOptions, Format};
 use crate::output::{self, progress};
 use anyhow::{Context, Result, ensure};
-use bruit::{CallError, Event, Events, Node, PeerId};
+use bruit::{CallError, Event, Events, MaxRate, Node, PeerId};
 use serde::Serialize;
 use std::collections::BTreeSet;
 use std::future::pending;
@@ -20,9 +20,9 @@ const MAX_CATCH_UP: Duration = Duration::from_secs(1);
 /// Outstanding events count as missed after this long without a delivery. Failed repair sessions are retried within 45 s.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// The maximum number of sequence numbers kept beyond a gap: two event windows. By then the missing event is outside every
-/// window.
-const MAX_OUT_OF_ORDER: usize = 2 * bruit::stacks::events::Config::MAX_WINDOW;
+/// The maximum number of sequence numbers kept beyond a gap: two of the largest event windows. By then the missing event is
+/// outside every window.
+const MAX_OUT_OF_ORDER: usize = 2 * MaxRate::MAX.window();
 
 #[derive(Serialize)]
 struct Report {
@@ -90,11 +90,11 @@ struct Agent {
 }
 
 impl Agent {
-    async fn start(i: u16, seed: Option<String>) -> Result<Agent> {
+    async fn start(i: u16, seed: Option<String>, max_rate: MaxRate) -> Result<Agent> {
         let runtime = Builder::new_current_thread().enable_all().build()?;
         let runtime_handle = runtime.handle().clone();
         std::thread::spawn(move || runtime.block_on(pending::<()>()));
-        let node = Node::bind("127.0.0.1:0").name(format!("agent-{}", i + 1)).seeds(seed);
+        let node = Node::bind("127.0.0.1:0").name(format!("agent-{}", i + 1)).seeds(seed).max_event_rate(max_rate);
         let node = runtime_handle.spawn(async { node.start().await }).await?.context("cannot start an agent")?;
         Ok(Agent { node, runtime_handle, counts: Mutex::default() })
     }
@@ -142,11 +142,11 @@ impl Agent {
 }
 
 /// Starts a converged cluster of `n` agents.
-async fn cluster(n: u16) -> Result<Vec<Arc<Agent>>> {
+async fn cluster(n: u16, max_rate: MaxRate) -> Result<Vec<Arc<Agent>>> {
     let mut agents: Vec<Arc<Agent>> = Vec::new();
     for i in 0..n {
         let seed = agents.first().map(|first| first.node.local_addr().to_string());
-        agents.push(Arc::new(Agent::start(i, seed).await?));
+        agents.push(Arc::new(Agent::start(i, seed, max_rate).await?));
     }
     let all = async {
         for agent in &agents {
@@ -173,7 +173,8 @@ pub(crate) fn events(options: &BenchEventsOptions, format: Format) -> Result<Exi
 }
 
 async fn measure(options: &BenchEventsOptions) -> Result<Report> {
-    let agents = cluster(options.agents).await?;
+    let max_rate = MaxRate::new(options.rate.clamp(MaxRate::DEFAULT.per_second(), MaxRate::MAX.per_second()))?;
+    let agents = cluster(options.agents, max_rate).await?;
     let ids: Vec<PeerId> = agents.iter().map(|agent| PeerId::named(agent.node.name())).collect();
     for agent in &agents {
         agent.runtime_handle.spawn(Arc::clone(agent).listen(agent.node.events(), ids.clone()));
@@ -263,10 +264,10 @@ mod tests {
         let mut received = Received::default();
         [0, 2, 1, 2, 0, 3].into_iter().for_each(|sequence| received.record(sequence));
         assert_eq!((received.next, received.delivered, received.repeated, received.out_of_order.len()), (4, 4, 2, 0));
-        (5..100_000).for_each(|sequence| received.record(sequence));
+        (5..200_000).for_each(|sequence| received.record(sequence));
         assert_eq!(
             (received.next, received.delivered, received.out_of_order.len()),
-            (100_000, 99_999, 0),
+            (200_000, 199_999, 0),
             "4 was never received"
         );
     }

@@ -216,7 +216,7 @@ pub(crate) struct BenchEventsOptions {
     /// The number of agents.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u16).range(2..=64))]
     pub(crate) agents: u16,
-    /// Events per second, summed over all agents.
+    /// Events per second, summed over all agents. Their `events.max_rate` is raised to match, up to 25,000.
     #[arg(long, default_value_t = 500, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub(crate) rate: u32,
     /// How long to send events, such as 1h.

@@ -1,7 +1,8 @@
 //! `bruit event`: addressing, waiting for delivery, dissemination protocols and delivery status.
 
-use crate::http::get;
+use crate::http::{connect, get};
 use crate::machine::{Machine, assert_exit, count_alive, start_three, start_three_with, text};
+use std::io::{BufRead, BufReader, Write};
 
 /// `bruit event leader n1 --wait all` returns once every member has received the event.
 #[test]
@@ -55,6 +56,47 @@ fn event_uses_configured_dissemination_protocol() {
             assert!(events[0]["via"] == "a" && events[0]["hop"] == 1 && !carried(1), "{events}");
         }
     }
+}
+
+/// Only the sender needs the setting.
+#[test]
+fn max_payload_allows_larger_events() {
+    let machine = Machine::new();
+    let (_a, address) = machine.start("a", &["--events-max-payload", "900"]);
+    let _b = machine.start("b", &["--join", &address]);
+    machine.until(&["members", "--agent", "a"], |all| count_alive(all) == 2);
+    let send = |agent: &str, size: usize| machine.bruit(&["event", "big", &"x".repeat(size), "--wait", "all", "--agent", agent]);
+    assert_exit(&send("a", 900), 0);
+    assert_exit(&send("b", 512), 0);
+    for (agent, size, expected) in [
+        ("a", 901, "901 bytes is too large: the limit is 900\n"),
+        ("b", 513, "513 bytes is too large: the limit is 512; the setting `events.max_payload` raises it"),
+    ] {
+        let out = send(agent, size);
+        assert!(!out.status.success() && text(&out.stderr).contains(expected), "{}", text(&out.stderr));
+    }
+}
+
+/// The events are sent in one burst over a keep-alive connection.
+#[test]
+fn max_rate_enlarges_the_window() {
+    const COUNT: usize = 4_200;
+    let machine = Machine::new();
+    let (_a, address) = machine.start("a", &["--events-max-rate", "20000"]);
+    let _b = machine.start("b", &["--events-max-rate", "20000", "--join", &address, "--data-dir", &machine.path("b")]);
+    machine.until(&["members", "--agent", "a"], |all| count_alive(all) == 2);
+    let body = r#"{"name": "x"}"#;
+    let request = format!(
+        "POST /v1/events HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\ncontent-length: 13\r\n\r\n{body}"
+    );
+    let mut connection = BufReader::new(connect(&machine, "a"));
+    for _ in 0..COUNT {
+        connection.get_mut().write_all(request.as_bytes()).unwrap();
+        let mut response = Vec::new();
+        connection.read_until(b'}', &mut response).unwrap();
+        assert!(response.starts_with(b"HTTP/1.1 200"), "{}", text(&response));
+    }
+    machine.until(&["event", "ls", "--agent", "b"], |all| all.as_array().is_some_and(|all| all.len() == COUNT));
 }
 
 /// With `--multicast`, one datagram reaches all nodes on the link, and `/metrics` counts it.

@@ -6,6 +6,7 @@ use crate::node::extension::FeatureSettings;
 use crate::runtime::driver::Driver;
 use crate::runtime::encrypt::Encrypt;
 use bruit_node::KeyRing;
+use bruit_stacks::events::MaxRate;
 use bruit_stacks::swim::Profile;
 use bruit_stacks::{CoreConfig, Membership};
 use std::net::SocketAddr;
@@ -17,6 +18,7 @@ use std::path::PathBuf;
 pub struct Builder {
     pub(crate) driver: Driver,
     pub(crate) config: CoreConfig,
+    pub(crate) max_event_rate: Option<MaxRate>,
     pub(crate) membership: Membership,
     pub(crate) seeds: Vec<String>,
     pub(crate) features: FeatureSettings,
@@ -27,6 +29,7 @@ impl Builder {
         Builder {
             driver: Driver::bind(address),
             config: CoreConfig::default(),
+            max_event_rate: None,
             membership: Membership::Full,
             seeds: Vec::new(),
             features: FeatureSettings::default(),
@@ -101,6 +104,15 @@ impl Builder {
     /// fragmented: one that exceeds a lower limit is sent in its own datagram of up to 1,200 bytes.
     pub fn max_packet_size(mut self, bytes: usize) -> Builder {
         self.driver = self.driver.max_packet_size(bytes);
+        self
+    }
+
+    /// Sets the number of events per second that the cluster sustains, 2,000 by default. Use the same value on all nodes.
+    ///
+    /// This sizes the event window, in place of the one in [`config`](Builder::config), and the queues that events pass through.
+    pub fn max_event_rate(mut self, rate: MaxRate) -> Builder {
+        self.driver = self.driver.event_capacity(rate.window());
+        self.max_event_rate = Some(rate);
         self
     }
 

@@ -6,7 +6,7 @@ use crate::runtime::encrypt::{Encrypt, Keys};
 use crate::runtime::faults::InjectedFaults;
 use crate::runtime::handle::Handle;
 use crate::runtime::sockets::Sockets;
-use crate::runtime::subscribers::{Lagged, Notification, Subscribers};
+use crate::runtime::subscribers::{EVENT_QUEUE_CAPACITY, Lagged, Notification, Subscribers};
 use crate::runtime::task::{Inspect, OnDamage, Task};
 use crate::runtime::traffic::Meter;
 use crate::runtime::write_ahead::{self, WriteAhead};
@@ -73,6 +73,8 @@ pub struct Driver {
     seed: Option<u64>,
     data_dir: Option<PathBuf>,
     separate_log: Option<SeparateLog>,
+    /// The largest burst of events, for which the subscriptions and the write-ahead file are sized.
+    event_capacity: usize,
 }
 
 impl Driver {
@@ -93,6 +95,7 @@ impl Driver {
             seed: None,
             data_dir: None,
             separate_log: None,
+            event_capacity: EVENT_QUEUE_CAPACITY,
         }
     }
 
@@ -188,6 +191,11 @@ impl Driver {
     /// Like [`separate_log`](Driver::separate_log), with options for that log.
     pub(crate) fn separate_log_with(mut self, prefix: u8, options: Options) -> Driver {
         self.separate_log = Some(SeparateLog { prefix, options });
+        self
+    }
+
+    pub(crate) fn event_capacity(mut self, events: usize) -> Driver {
+        self.event_capacity = events;
         self
     }
 
@@ -344,15 +352,16 @@ impl Bound {
         let (v4, v6) = sockets.families();
         node.set_address_families(v4, v6);
         let (commands, control) = mpsc::channel(COMMAND_QUEUE_CAPACITY);
-        let subscribers = Arc::new(Subscribers::default());
+        let subscribers = Arc::new(Subscribers::with_capacity(driver.event_capacity));
         let meter = Arc::new(Meter::default());
         let (ended, end) = mpsc::channel(1);
         let disk = match opened {
             Some(opened) => opened.run(end).map_err(|source| driver.data_error(source))?,
             None => Disk::None,
         };
-        let write_ahead = WriteAhead::start(dir.as_deref().map(Directory::path).zip(disk.write_ahead_reporter()))
-            .map_err(|source| driver.data_error(source))?;
+        let write_ahead =
+            WriteAhead::start(dir.as_deref().map(Directory::path).zip(disk.write_ahead_reporter()), driver.event_capacity)
+                .map_err(|source| driver.data_error(source))?;
         let storage = disk.watch();
         let publishing = (map_event, map_mismatch, Arc::clone(&subscribers));
         let task =

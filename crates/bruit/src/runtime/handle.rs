@@ -224,9 +224,15 @@ impl<P: Stack, E: SubscriberEvent> Handle<P, E> {
         Ok(self.call(move |node, _| node.set_encryption(&label, encryption)).await?)
     }
 
-    /// Subscribes to the protocol's future events. Up to [`EVENT_QUEUE_CAPACITY`](crate::EVENT_QUEUE_CAPACITY) are buffered.
+    /// Subscribes to the protocol's future events. Up to [`event_capacity`](Handle::event_capacity) are buffered.
     pub fn events(&self) -> Events<E> {
         self.0.subscribers.add()
+    }
+
+    /// Returns the number of events that a subscription buffers: [`EVENT_QUEUE_CAPACITY`](crate::EVENT_QUEUE_CAPACITY), or more
+    /// with [`Builder::max_event_rate`](crate::Builder::max_event_rate).
+    pub fn event_capacity(&self) -> usize {
+        self.0.subscribers.capacity
     }
 
     /// Subscribes like [`events`](Handle::events), but buffers up to `capacity` events. Memory is allocated as the buffer fills.

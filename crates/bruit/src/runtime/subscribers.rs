@@ -10,6 +10,8 @@ use tokio::sync::mpsc::{Receiver, Sender, channel, error::TrySendError};
 
 /// The number of events buffered for each subscriber. 4,096 events of about 100 bytes take 400 kB. A subscriber that falls
 /// further behind receives [`Lagged`] and should read the member list again.
+///
+/// [`Builder::max_event_rate`](crate::Builder::max_event_rate) enlarges the buffer in proportion to the rate.
 pub const EVENT_QUEUE_CAPACITY: usize = 4096;
 
 /// The number of events that were dropped because a subscriber fell behind. The subscriber should read the current state again.
@@ -78,7 +80,11 @@ impl<E: From<Lagged>> Stream for Events<E> {
 
 /// The subscribers to a node's events.
 #[derive(Debug)]
-pub(crate) struct Subscribers<E>(Mutex<Listeners<E>>);
+pub(crate) struct Subscribers<E> {
+    listeners: Mutex<Listeners<E>>,
+    /// The number of events that a subscription buffers by default.
+    pub(crate) capacity: usize,
+}
 
 /// `None` once the node has stopped.
 type Listeners<E> = Option<Vec<Subscriber<E>>>;
@@ -91,13 +97,19 @@ struct Subscriber<E> {
 
 impl<E> Default for Subscribers<E> {
     fn default() -> Self {
-        Subscribers(Mutex::new(Some(Vec::new())))
+        Subscribers::with_capacity(EVENT_QUEUE_CAPACITY)
+    }
+}
+
+impl<E> Subscribers<E> {
+    pub(crate) fn with_capacity(capacity: usize) -> Self {
+        Subscribers { listeners: Mutex::new(Some(Vec::new())), capacity }
     }
 }
 
 impl<E: Clone + From<Lagged>> Subscribers<E> {
     pub(crate) fn add(&self) -> Events<E> {
-        self.add_with(EVENT_QUEUE_CAPACITY)
+        self.add_with(self.capacity)
     }
 
     pub(crate) fn add_with(&self, capacity: usize) -> Events<E> {
@@ -128,7 +140,7 @@ impl<E: Clone + From<Lagged>> Subscribers<E> {
     }
 
     fn all(&self) -> MutexGuard<'_, Listeners<E>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.listeners.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

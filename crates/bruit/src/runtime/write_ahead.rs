@@ -15,6 +15,7 @@
 
 use crate::runtime::disk::{LOCK_FILE, LOG_INTERVAL, LogReporter, VERIFY_INTERVAL, is_displaced, receive, verify_identity};
 use bruit_proto::mix;
+use bruit_stacks::events::MaxRate;
 use std::collections::VecDeque;
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom, Write};
@@ -32,13 +33,15 @@ const FILE_NAME: &str = "write-ahead";
 /// A divisor of the sector size, so that a slot is never torn.
 const SLOT_SIZE: usize = 32;
 const MAX_KEY: usize = SLOT_SIZE - 5;
-/// Two windows of events, 256 KiB. The file has one more slot for the end marker.
-const CAPACITY: usize = 8_192;
-const SLOTS: usize = CAPACITY + 1;
+/// The ring holds the keys of this many windows of events, 256 KiB by default. The file has one more slot for the end marker.
+const WINDOWS: usize = 2;
+/// The size of the largest ring, 3 MiB. An earlier process may have used a larger ring than this one does.
+const MAX_SLOTS: usize = WINDOWS * MaxRate::MAX.window() + 1;
 /// A write that takes longer counts as stalled: notifications are released without it until the writer has caught up.
 const STALL_TIMEOUT: Duration = Duration::from_secs(1);
-/// Notifications held at most, 16,384 of about 100 bytes. Beyond that the writer counts as stalled, too.
-const MAX_HELD: usize = 2 * CAPACITY;
+/// Notifications held at most for each key of the ring, 16,384 of about 100 bytes by default. Beyond that the writer counts as
+/// stalled, too.
+const HELD_PER_KEY: usize = 2;
 
 type Slot = [u8; SLOT_SIZE];
 
@@ -65,7 +68,7 @@ fn decode(slot: &Slot) -> Option<&[u8]> {
 /// Reads the slots. A missing or unreadable file counts as empty, since all but the newest keys are in the table as well.
 fn read_slots(path: &Path) -> Vec<Slot> {
     let mut bytes = Vec::new();
-    let _ = File::open(path).and_then(|file| file.take((SLOTS * SLOT_SIZE) as u64).read_to_end(&mut bytes));
+    let _ = File::open(path).and_then(|file| file.take((MAX_SLOTS * SLOT_SIZE) as u64).read_to_end(&mut bytes));
     bytes.as_chunks().0.to_vec()
 }
 
@@ -89,20 +92,23 @@ struct RingFile {
     /// The data directory's lock file and its path, by which a replaced directory is recognised. This handle holds no lock.
     lock: (File, PathBuf),
     file: Option<File>,
+    /// The number of slots in the ring.
+    len: usize,
     next_slot: usize,
     is_failing: bool,
     last_logged: Option<Instant>,
 }
 
 impl RingFile {
-    fn open(dir: &Path) -> io::Result<RingFile> {
+    fn open(dir: &Path, capacity: usize) -> io::Result<RingFile> {
         let (path, lock) = (dir.join(FILE_NAME), dir.join(LOCK_FILE));
-        Ok(RingFile { path, lock: (File::open(&lock)?, lock), file: None, next_slot: 0, is_failing: false, last_logged: None })
+        let lock = (File::open(&lock)?, lock);
+        Ok(RingFile { path, lock, file: None, len: capacity + 1, next_slot: 0, is_failing: false, last_logged: None })
     }
 
     /// Continues after the keys of the previous process. Blocks.
     fn find_end(&mut self) {
-        self.next_slot = read_slots(&self.path).iter().take_while(|slot| decode(slot).is_some()).count() % SLOTS;
+        self.next_slot = read_slots(&self.path).iter().take_while(|slot| decode(slot).is_some()).count() % self.len;
     }
 
     /// Appends the slots and logs a failure. Without slots, checks that the file is in place, or can be written again.
@@ -143,15 +149,15 @@ impl RingFile {
             file.write_all(&[0; SLOT_SIZE])?;
         }
         while !slots.is_empty() {
-            let (fitting, rest) = slots.split_at(slots.len().min(SLOTS - self.next_slot));
+            let (fitting, rest) = slots.split_at(slots.len().min(self.len - self.next_slot));
             let end = self.next_slot + fitting.len();
             let mut bytes = fitting.concat();
-            if end < SLOTS {
+            if end < self.len {
                 bytes.extend([0; SLOT_SIZE]);
             }
             file.seek(SeekFrom::Start((self.next_slot * SLOT_SIZE) as u64))?;
             file.write_all(&bytes)?;
-            (self.next_slot, slots) = (end % SLOTS, rest);
+            (self.next_slot, slots) = (end % self.len, rest);
         }
         self.file = Some(file);
         Ok(())
@@ -176,6 +182,7 @@ pub(crate) struct WriteAhead<E> {
     submitted: u64,
     /// Notifications in order, each with the number of keys that precede it and the time until which it waits.
     held: VecDeque<(u64, Instant, E)>,
+    max_held: usize,
     is_stalled: bool,
     stall_logged: Option<Instant>,
 }
@@ -187,15 +194,15 @@ struct Writer {
 }
 
 impl Writer {
-    fn spawn<W: FnMut(&[Slot])>(make_write: impl FnOnce() -> W + Send + 'static) -> io::Result<Writer> {
-        let (slots, mut queue) = mpsc::channel(CAPACITY);
+    fn spawn<W: FnMut(&[Slot])>(capacity: usize, make_write: impl FnOnce() -> W + Send + 'static) -> io::Result<Writer> {
+        let (slots, mut queue) = mpsc::channel(capacity);
         let (wake, progress) = mpsc::channel(1);
         let completed = Arc::new(AtomicU64::new(0));
         let counter = Arc::clone(&completed);
         std::thread::Builder::new().name("bruit-ahead".into()).spawn(move || {
             let (mut write, mut batch) = (make_write(), Vec::new());
             // After a timeout the batch is empty, which only checks the file.
-            while receive(&mut queue, &mut batch, CAPACITY, VERIFY_INTERVAL) != Some(0) {
+            while receive(&mut queue, &mut batch, capacity, VERIFY_INTERVAL) != Some(0) {
                 write(&batch);
                 counter.fetch_add(batch.len() as u64, Ordering::Release);
                 batch.clear();
@@ -209,10 +216,12 @@ impl Writer {
 
 impl<E> WriteAhead<E> {
     /// Starts the writer for a data directory. Without one, keys are dropped and notifications never wait.
-    pub(crate) fn start(dir: Option<(&Path, LogReporter)>) -> io::Result<WriteAhead<E>> {
+    /// `window` is the largest burst of keys.
+    pub(crate) fn start(dir: Option<(&Path, LogReporter)>, window: usize) -> io::Result<WriteAhead<E>> {
         let Some((dir, reporter)) = dir else { return Ok(WriteAhead::with(None)) };
-        let mut ring = RingFile::open(dir)?;
-        let writer = Writer::spawn(move || {
+        let capacity = WINDOWS * window;
+        let mut ring = RingFile::open(dir, capacity)?;
+        let writer = Writer::spawn(capacity, move || {
             ring.find_end();
             move |slots: &[Slot]| {
                 let outcome = reporter.watched("a write to the write-ahead file", || ring.store(slots));
@@ -223,7 +232,8 @@ impl<E> WriteAhead<E> {
     }
 
     fn with(writer: Option<Writer>) -> WriteAhead<E> {
-        WriteAhead { writer, submitted: 0, held: VecDeque::new(), is_stalled: false, stall_logged: None }
+        let max_held = writer.as_ref().map_or(0, |writer| HELD_PER_KEY * writer.slots.max_capacity());
+        WriteAhead { writer, submitted: 0, held: VecDeque::new(), max_held, is_stalled: false, stall_logged: None }
     }
 
     /// Queues a key. The queue is full only if the disk has stalled, in which case the key is dropped.
@@ -255,7 +265,7 @@ impl<E> WriteAhead<E> {
     pub(crate) fn release(&mut self) -> Option<E> {
         let &(keys, deadline, _) = self.held.front()?;
         if keys > self.completed() {
-            self.is_stalled |= self.held.len() >= MAX_HELD || Instant::now() >= deadline;
+            self.is_stalled |= self.held.len() >= self.max_held || Instant::now() >= deadline;
             if !self.is_stalled {
                 return None;
             }
@@ -286,6 +296,8 @@ mod tests {
     use super::*;
     use std::future::poll_fn;
 
+    const CAPACITY: usize = 8_192;
+
     fn slots(numbers: std::ops::Range<usize>) -> Vec<Slot> {
         numbers.map(|number| encode(&number.to_be_bytes()).unwrap()).collect()
     }
@@ -301,7 +313,7 @@ mod tests {
     #[cfg(unix)]
     fn a_deleted_or_replaced_file_is_created_again_or_fails() {
         let dir = data_dir("displaced");
-        let (mut ring, path) = (RingFile::open(&dir).unwrap(), dir.join(FILE_NAME));
+        let (mut ring, path) = (RingFile::open(&dir, CAPACITY).unwrap(), dir.join(FILE_NAME));
         ring.store(&slots(0..2)).unwrap();
         std::fs::remove_file(&path).unwrap();
         ring.store(&slots(2..3)).unwrap();
@@ -330,15 +342,30 @@ mod tests {
         let dir = data_dir("restarts");
         let mut written = 0;
         for count in [3, CAPACITY - 3, 1, 5, CAPACITY, 7] {
-            let mut ring = RingFile::open(&dir).unwrap();
+            let mut ring = RingFile::open(&dir, CAPACITY).unwrap();
             ring.find_end();
             ring.store(&slots(written..written + count)).unwrap();
             written += count;
             let keys = recover(&dir);
             let mut numbers: Vec<usize> = keys.iter().map(|key| usize::from_be_bytes(key[..].try_into().unwrap())).collect();
             numbers.sort_unstable();
-            assert!(numbers.len() <= SLOTS);
+            assert!(numbers.len() <= CAPACITY + 1);
             assert!(numbers.ends_with(&(written.saturating_sub(CAPACITY)..written).collect::<Vec<_>>()), "after {written} keys");
+        }
+        std::fs::remove_dir_all(dir).unwrap();
+    }
+
+    #[test]
+    fn the_keys_of_the_previous_process_survive_a_change_of_capacity() {
+        let dir = data_dir("resized");
+        let mut written = 0;
+        for (capacity, count) in [(100, 250), (1_000, 20), (1_000, 700), (100, 20), (100, 150), (1_000, 20)] {
+            let mut ring = RingFile::open(&dir, capacity).unwrap();
+            ring.find_end();
+            ring.store(&slots(written..written + count)).unwrap();
+            written += count;
+            let keys = recover(&dir);
+            assert!((written - 40..written).all(|number| keys.contains(&number.to_be_bytes().to_vec())), "after {written} keys");
         }
         std::fs::remove_dir_all(dir).unwrap();
     }
@@ -354,7 +381,7 @@ mod tests {
     /// Each write blocks until the returned sender permits it.
     fn with_blocking_disk() -> (WriteAhead<u32>, mpsc::Sender<()>) {
         let (permit, mut permits) = mpsc::channel(8);
-        let writer = Writer::spawn(move || move |_: &[Slot]| _ = permits.blocking_recv()).unwrap();
+        let writer = Writer::spawn(CAPACITY, move || move |_: &[Slot]| _ = permits.blocking_recv()).unwrap();
         (WriteAhead::with(Some(writer)), permit)
     }
 

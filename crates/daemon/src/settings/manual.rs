@@ -57,6 +57,8 @@ fn settings_accept_the_documented_values() {
         ("key_header", &["ring-key", "X-User"], &["", "two words"]),
         ("tags", &["role=web"], &["role"]),
         ("events.rumor_every", &["1ms"], &["0s"]),
+        ("events.max_rate", &["2000", "25_000"], &["1999", "25001"]),
+        ("events.max_payload", &["0", "900"], &["901", "-1"]),
         ("state.phi_threshold", &["0.1", "100"], &["0", "101"]),
         ("state.round", &["10ms"], &["9ms"]),
         ("state.peers", &["1", "3"], &["0", "4"]),

@@ -22,5 +22,7 @@ pub(super) const FEATURE: Feature = Feature {
 
 fn configure(node: Builder, settings: &Settings) -> Builder {
     let spread = settings.events.dissemination.spread(settings.profile, settings.events.rumor_every);
-    node.config(CoreConfig { spread, ..CoreConfig::of(settings.profile) })
+    let mut config = CoreConfig { spread, ..CoreConfig::of(settings.profile) };
+    config.events.payload = settings.events.max_payload;
+    node.config(config).max_event_rate(settings.events.max_rate)
 }

@@ -1,9 +1,10 @@
-//! The `[events]` settings, which select how user events are disseminated.
+//! The `[events]` settings, which limit user events and select how they are disseminated.
 
-use crate::settings::Shape::{Text, Word};
-use crate::settings::value::{choice, parse_duration};
+use crate::settings::Shape::{Number, Text, Word};
+use crate::settings::value::{choice, number, parse_duration};
 use crate::settings::{Invalid, Setting, Settings, invalid};
-use bruit::{Profile, Spread};
+use bruit::stacks::events::Config;
+use bruit::{MaxRate, Profile, Spread};
 use clap::ValueEnum;
 use std::time::Duration;
 
@@ -16,6 +17,13 @@ pub(super) const SETTINGS: &[Setting] = &[
         .takes("a duration above zero")
         .help("Interval between a node's rumor rounds, with `spread = \"rumor\"`. Defaults to 100ms, or 500ms with the `wan` \
                profile and 20ms with `local`"),
+    Setting::new("events.max_rate", Number, max_rate)
+        .flag("--events-max-rate", "N").default("2000").takes("2000 to 25000")
+        .help("Events per second that the whole cluster sustains. Memory use grows in proportion. Should be the same on all \
+               nodes"),
+    Setting::new("events.max_payload", Number, max_payload)
+        .flag("--events-max-payload", "BYTES").default("512").takes("0 to 900")
+        .help("Largest payload of an event that this node sends, in bytes. All nodes deliver payloads of up to 900 bytes"),
 ];
 
 /// The dissemination protocol for user events.
@@ -46,6 +54,9 @@ pub(crate) struct EventSettings {
     pub(crate) dissemination: Dissemination,
     /// The interval between rumor rounds. The default depends on the network profile.
     pub(crate) rumor_every: Option<Duration>,
+    pub(crate) max_rate: MaxRate,
+    /// The largest payload that this node sends, in bytes.
+    pub(crate) max_payload: usize,
 }
 
 impl Dissemination {
@@ -64,6 +75,19 @@ impl Dissemination {
             Dissemination::Tree => Spread::tree(every),
         }
     }
+}
+
+fn max_rate(settings: &mut Settings, texts: &mut Vec<String>) -> Result<(), Invalid> {
+    let rate = number(texts, "a number of events per second")?;
+    settings.events.max_rate = MaxRate::new(rate).map_err(|bad| invalid(bad.to_string()))?;
+    Ok(())
+}
+
+fn max_payload(settings: &mut Settings, texts: &mut Vec<String>) -> Result<(), Invalid> {
+    let payload = number(texts, "a number of bytes")?;
+    Config { payload, ..Config::default() }.check().map_err(|bad| invalid(bad.to_string()))?;
+    settings.events.max_payload = payload;
+    Ok(())
 }
 
 fn rumor_every(settings: &mut Settings, texts: &mut Vec<String>) -> Result<(), Invalid> {
