@@ -11,6 +11,7 @@ use std::process::ExitCode;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::runtime::{Builder, Handle};
+use tokio::task::unconstrained;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 /// The timeout for the cluster to converge.
@@ -177,7 +178,8 @@ async fn measure(options: &BenchEventsOptions) -> Result<Report> {
     let agents = cluster(options.agents, max_rate).await?;
     let ids: Vec<PeerId> = agents.iter().map(|agent| PeerId::named(agent.node.name())).collect();
     for agent in &agents {
-        agent.runtime_handle.spawn(Arc::clone(agent).listen(agent.node.events(), ids.clone()));
+        // Under load, one turn of a node emits more events than tokio's cooperative budget lets the listener read.
+        agent.runtime_handle.spawn(unconstrained(Arc::clone(agent).listen(agent.node.events(), ids.clone())));
     }
     let interval = Duration::from_secs(1) * u32::from(options.agents) / options.rate;
     let (start, bar) = (Instant::now(), progress(options.span.as_secs(), "seconds"));
