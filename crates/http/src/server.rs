@@ -22,7 +22,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpListener, UnixListener};
+use tokio::net::{TcpListener, TcpStream, UnixListener};
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
@@ -35,7 +35,7 @@ const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(10);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The size of hyper's read and write buffers for one connection, in bytes.
 const BUFFER_SIZE: usize = 16 << 10;
-/// The socket send buffer size in bytes. The kernel doubles it, so 1,000 slow readers cost 64 MiB.
+/// The limit on unsent bytes in a socket. The kernel holds up to twice as many, so 1,000 slow readers cost 64 MiB.
 const SEND_BUFFER_SIZE: usize = 32 << 10;
 /// The delay after a failed `accept`, which usually means that the process is out of file descriptors.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -78,7 +78,7 @@ impl Listener {
             Listener::Tcp(listener) => {
                 let (stream, at) = listener.accept().await?;
                 if purpose == Purpose::Api {
-                    let _ = SockRef::from(&stream).set_send_buffer_size(SEND_BUFFER_SIZE);
+                    let _ = limit_unsent(&stream);
                 }
                 stream.set_nodelay(true)?;
                 let loopback = listener.local_addr()?.ip().to_canonical().is_loopback();
@@ -86,6 +86,15 @@ impl Listener {
             }
         })
     }
+}
+
+/// Limits the data that waits in the kernel for a slow reader.
+fn limit_unsent(stream: &TcpStream) -> io::Result<()> {
+    // A small send buffer would also limit the data in flight, and a large response would wait for each delayed ACK.
+    #[cfg(target_os = "linux")]
+    return SockRef::from(stream).set_tcp_notsent_lowat(SEND_BUFFER_SIZE as u32);
+    #[cfg(not(target_os = "linux"))]
+    SockRef::from(stream).set_send_buffer_size(SEND_BUFFER_SIZE)
 }
 
 /// A running HTTP server, which serves until it is stopped or dropped.

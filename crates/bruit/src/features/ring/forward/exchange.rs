@@ -21,8 +21,10 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, ReadBuf};
 use tokio::time::sleep;
 
-/// Idle connections that are kept to each server.
-const MAX_IDLE: usize = 64;
+/// Idle connections that are kept to each member. They count against that member's connection limit.
+const MAX_IDLE_TO_MEMBER: usize = 64;
+/// Idle connections that are kept to the upstream. There are never more than there were concurrent requests.
+const MAX_IDLE_TO_UPSTREAM: usize = 1024;
 /// How long an idle connection to a member is reused. An agent closes it after ten seconds.
 const MEMBER_KEEPALIVE: Duration = Duration::from_secs(5);
 /// TCP keepalive finds the connections to a host that restarted before it was declared dead.
@@ -49,14 +51,18 @@ impl Clients {
         // Frees the connection of a cancelled request whose server no longer accepts data.
         #[cfg(target_os = "linux")]
         connector.set_tcp_user_timeout(Some((2 * timeout).clamp(8 * TCP_KEEPALIVE, MAX_USER_TIMEOUT)));
-        let client = |keepalive: Duration| {
+        let client = |keepalive: Duration, max_idle| {
             Client::builder(TokioExecutor::new())
                 .pool_timer(TokioTimer::new())
                 .pool_idle_timeout(keepalive)
-                .pool_max_idle_per_host(if keepalive.is_zero() { 0 } else { MAX_IDLE })
+                .pool_max_idle_per_host(if keepalive.is_zero() { 0 } else { max_idle })
                 .build(connector.clone())
         };
-        Clients { members: client(MEMBER_KEEPALIVE), upstream: client(upstream_keepalive), unpooled: client(Duration::ZERO) }
+        Clients {
+            members: client(MEMBER_KEEPALIVE, MAX_IDLE_TO_MEMBER),
+            upstream: client(upstream_keepalive, MAX_IDLE_TO_UPSTREAM),
+            unpooled: client(Duration::ZERO, 0),
+        }
     }
 }
 
