@@ -40,6 +40,8 @@ pub(crate) struct Batch {
     drained_at: Time,
     /// Packet loss is assumed until this time.
     lossy_until: Time,
+    /// Whether the node is leaving, and so may exit before a batch is due.
+    is_closed: bool,
     events: BTreeMap<Stamp, Senders>,
 }
 
@@ -48,7 +50,7 @@ pub(crate) struct Batch {
 struct Senders {
     /// `None` for a local event.
     first: Option<PeerId>,
-    /// The senders of the latest two duplicates.
+    /// The latest two other peers that are known to have the event.
     duplicates: [Option<PeerId>; 2],
 }
 
@@ -113,7 +115,7 @@ impl Batch {
 impl<S: Spread> Events<S> {
     /// Returns whether new events are forwarded in batches. Until the node has joined, deferred events use [`Timer::Release`].
     pub(crate) fn is_batching(&self, now: Time) -> bool {
-        self.joined && self.batch.is_under_load(now) && self.spread.allows_batching()
+        self.joined && !self.batch.is_closed && self.batch.is_under_load(now) && self.spread.allows_batching()
     }
 
     /// Adds a new event to the batch. `from` is the peer that sent it, or `None` for a local event.
@@ -121,10 +123,23 @@ impl<S: Spread> Events<S> {
         if self.batch.is_empty() {
             cx.set(Timer::Release, BATCH_DELAY);
         }
-        self.batch.events.insert(stamp, Senders { first: from, duplicates: [None; 2] });
+        let mut senders = Senders { first: from, duplicates: [None; 2] };
+        // The caller is told that a local event was sent, so a copy must exist elsewhere in case this node stalls or crashes.
+        if let (None, Some(successor), Some(stored)) = (from, cx.peers.next(self.me), self.store.get(&stamp)) {
+            self.counters.relayed += 1;
+            cx.send(successor, stored.message(cx.now));
+            senders.duplicates[0] = Some(successor);
+        }
+        self.batch.events.insert(stamp, senders);
         if self.batch.events.len() >= MAX_BATCH {
             self.send_batch(cx);
         }
+    }
+
+    /// Sends the waiting events, and all later ones without delay.
+    pub(crate) fn stop_batching(&mut self, cx: &mut Context<'_, Self>) {
+        self.batch.is_closed = true;
+        self.send_batch(cx);
     }
 
     /// Sends the waiting events, which ends their dissemination by the local node.

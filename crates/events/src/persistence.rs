@@ -267,7 +267,7 @@ impl<S: Spread> Events<S> {
 
     /// Prepares for a graceful leave by sending the waiting events, and by persisting pending and future changes without delay.
     pub fn leave(&mut self, cx: &mut Context<'_, Self>) {
-        self.send_batch(cx);
+        self.stop_batching(cx);
         if let Some(persistence) = &mut self.persistence {
             persistence.flush_delay = Duration::ZERO;
         }

@@ -165,6 +165,18 @@ fn leaving_node_sends_its_batch() {
     let mut cluster = Cluster::new(5, |start| node(start, MaxRate::DEFAULT));
     (0..100).for_each(|_| cluster.publish(0));
     cluster.world.command(0, |core, cx| core.leave(cx));
+    let relayed = cluster.counters(0).relayed;
+    cluster.publish(0);
+    assert!(cluster.counters(0).relayed - relayed > 1, "a later event is not batched");
+    cluster.world.kill(0);
+    cluster.run(SECOND);
+    (1..5).for_each(|i| assert_eq!(cluster.undelivered(i), (0, 0), "node {i}"));
+}
+
+#[test]
+fn accepted_events_survive_a_crash_of_their_origin() {
+    let mut cluster = Cluster::new(5, |start| node(start, MaxRate::DEFAULT));
+    (0..100).for_each(|_| cluster.publish(0));
     cluster.world.kill(0);
     cluster.run(SECOND);
     (1..5).for_each(|i| assert_eq!(cluster.undelivered(i), (0, 0), "node {i}"));
