@@ -11,6 +11,7 @@ mod wait;
 use bruit::Membership;
 use bruit_daemon::settings::{AgentOptions, Dissemination};
 use bruit_lab::experiment::Share;
+use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -199,6 +200,7 @@ pub(crate) enum Client {
     /// Exits 7 if the member still responds.
     ForceLeave {
         /// The member's name.
+        #[arg(value_parser = NonEmptyStringValueParser::new())]
         name: String,
         /// Also remove it from the member list.
         #[arg(long)]
@@ -265,6 +267,7 @@ pub(crate) enum Client {
     /// Exits 8 if the member does not respond.
     Ping {
         /// The member's name.
+        #[arg(value_parser = NonEmptyStringValueParser::new())]
         name: String,
     },
     /// Ping every live member directly.
@@ -340,7 +343,7 @@ pub(crate) enum StateCommand {
     /// Set one of the agent's keys, or a shared key.
     Set {
         /// A key of this agent, such as `load`, or a shared key with its namespace, such as `bucket/n_val`.
-        #[arg(value_name = "[NS/]KEY")]
+        #[arg(value_name = "[NS/]KEY", value_parser = NonEmptyStringValueParser::new())]
         key: String,
         /// The value. Put `--` before a value that starts with a dash, unless it is a negative number.
         value: String,
@@ -358,7 +361,7 @@ pub(crate) enum StateCommand {
     /// Exits 6 if the key does not exist.
     Get {
         /// A node's key, such as `load`, or a shared key with its namespace, such as `bucket/n_val`.
-        #[arg(value_name = "[NS/]KEY")]
+        #[arg(value_name = "[NS/]KEY", value_parser = NonEmptyStringValueParser::new())]
         key: String,
         /// The node that publishes the key. The default is the agent.
         #[arg(long, value_name = "NAME")]

@@ -1,6 +1,7 @@
 //! The arguments of `bruit agg`.
 
 use bruit_daemon::aggregate_fn::AggregateFn;
+use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use std::time::Duration;
 
@@ -13,6 +14,7 @@ pub(crate) enum AggregateCommand {
     /// 5 if some members do not respond, and 6 if no member has the gauge.
     Get {
         /// The gauge: `load1`, `memory_used`, or one set with `bruit agg set`.
+        #[arg(value_parser = NonEmptyStringValueParser::new())]
         name: String,
         #[command(flatten)]
         query_options: QueryOptions,
@@ -22,6 +24,7 @@ pub(crate) enum AggregateCommand {
     /// The value lasts until the agent stops. Exits 7 if the value cannot be aggregated or violates its schema.
     Set {
         /// The gauge's name: up to 64 bytes without spaces. A node can have up to 64 gauges.
+        #[arg(value_parser = NonEmptyStringValueParser::new())]
         name: String,
         /// A number, such as `5`, `-0.5` or `1e6`.
         #[arg(allow_hyphen_values = true)]
@@ -30,6 +33,7 @@ pub(crate) enum AggregateCommand {
     /// Remove a gauge from the agent.
     Rm {
         /// The gauge's name.
+        #[arg(value_parser = NonEmptyStringValueParser::new())]
         name: String,
     },
     /// List all gauges, with the number of nodes that have each.
@@ -40,6 +44,7 @@ pub(crate) enum AggregateCommand {
     /// Print a gauge's aggregate every second until interrupted.
     Watch {
         /// The gauge: `load1`, `memory_used`, or one set with `bruit agg set`.
+        #[arg(value_parser = NonEmptyStringValueParser::new())]
         name: String,
         #[command(flatten)]
         query_options: QueryOptions,

@@ -1,6 +1,7 @@
 //! The arguments of `bruit kv`.
 
 use bruit_daemon::kv::expected;
+use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -15,6 +16,7 @@ pub(crate) enum KvCommand {
     /// exist.
     Get {
         /// The key, such as `bucket/photos`.
+        #[arg(value_parser = NonEmptyStringValueParser::new())]
         key: String,
         /// Also show the value's writer, time and version, and the peer from which this node received it.
         #[arg(long)]
@@ -27,6 +29,7 @@ pub(crate) enum KvCommand {
     #[command(visible_alias = "set")]
     Put {
         /// The key: up to 1 KiB of text.
+        #[arg(value_parser = NonEmptyStringValueParser::new())]
         key: String,
         /// The value, up to 1 MiB. `-` reads it from standard input, and `@FILE` from a file. Put `--` before a value that starts
         /// with a dash, unless it is a negative number.

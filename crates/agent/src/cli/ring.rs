@@ -1,6 +1,7 @@
 //! The arguments of `bruit ring`.
 
 use clap::Subcommand;
+use clap::builder::NonEmptyStringValueParser;
 use std::time::Duration;
 
 /// The subcommands of `bruit ring`.
@@ -11,6 +12,7 @@ pub(crate) enum RingCommand {
     /// Exits 6 if no ring member owns any slots.
     Lookup {
         /// The key, which can be any text.
+        #[arg(value_parser = NonEmptyStringValueParser::new())]
         key: String,
     },
     /// List the owners of a key in preference order.
@@ -18,6 +20,7 @@ pub(crate) enum RingCommand {
     /// The owners are in distinct zones, as far as there are enough zones.
     Owners {
         /// The key, which can be any text.
+        #[arg(value_parser = NonEmptyStringValueParser::new())]
         key: String,
         /// The number of owners.
         #[arg(short, long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..))]

@@ -89,6 +89,15 @@ fn usage_error_exits_2() {
 }
 
 #[test]
+fn empty_key_or_name_is_a_usage_error() {
+    for command in [["kv", "get"], ["state", "get"], ["agg", "get"], ["ring", "lookup"]] {
+        let out = bruit(&[command[0], command[1], ""]);
+        assert_exit(&out, 2);
+        assert!(text(&out.stderr).contains("a value is required"), "{}", text(&out.stderr));
+    }
+}
+
+#[test]
 fn replay_of_invalid_case_file_exits_78() {
     let file = scratch().join("no.case");
     std::fs::write(&file, "{}").expect("a file");
