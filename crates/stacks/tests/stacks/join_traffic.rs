@@ -2,7 +2,6 @@
 #![cfg(feature = "state")]
 
 use bruit_aggregate::Aggregate;
-use bruit_kv::Kv;
 use bruit_node::{EncryptionConfig, KeyRing, Mode, Node, Settings};
 use bruit_proto::{Duration, NoPeers, Peers, Record, Tags, mix};
 use bruit_sim::{Links, ProcessStart, World, id, name};
@@ -29,7 +28,6 @@ enum Level {
     State,
     /// The node records its join.
     History,
-    Store,
 }
 
 fn node(birth: &ProcessStart<'_>, level: Level) -> Node<Full> {
@@ -41,10 +39,6 @@ fn node(birth: &ProcessStart<'_>, level: Level) -> Node<Full> {
     }
     if level >= Level::State {
         full = full.with_aggregate(Aggregate::new(record.clone(), Arc::default()).unwrap(), Box::new(drop));
-    }
-    if level >= Level::Store {
-        let kv = Kv::new(record.id(), Arc::default(), Full::take_kv(&mut birth.disk.restored())).unwrap();
-        full = full.with_kv(kv, Box::new(drop));
     }
     let fresh = Arc::new(move || mix(seed ^ mix(1 + counter.fetch_add(1, Ordering::Relaxed))));
     let encryption = Some(EncryptionConfig { mode: Mode::Require, keys: KeyRing::generate([7; 32]), session: seed, fresh });
@@ -158,28 +152,6 @@ fn lossy() -> Links {
 fn measure(level: Level, n: u32, seed: u64, links: Links) -> [Cost; 2] {
     let mut cluster = Cluster::new(vec![level; n as usize + 1], seed, links);
     [cluster.join(0..n, Duration::ZERO), cluster.join(n..n + 1, Duration::ZERO)]
-}
-
-/// Prints the cost with each level of protocols. Run it with `--ignored --nocapture`.
-#[test]
-#[ignore = "prints measurements"]
-fn report() {
-    let wide_area = Links { floor_us: 50_000, spread_us: 5_000, ..Links::default() };
-    let networks = [(64, "no loss", Links::default()), (64, "5 % loss", lossy()), (64, "100 ms round trip", wide_area)];
-    for (n, network, links) in networks.into_iter().chain([(200, "no loss", Links::default())]) {
-        for level in [Level::Membership, Level::State, Level::History, Level::Store] {
-            let [cold, one] = measure(level, n, 1, links.clone());
-            println!("{n} nodes, {network}, {level:?}\n  cold start {cold:?}\n  one joiner {one:?}");
-        }
-    }
-    for gap in [2, 20].map(Duration::from_millis) {
-        for level in [Level::Membership, Level::State, Level::History] {
-            println!(
-                "64 nodes {gap:?} apart, {level:?}: {:?}",
-                Cluster::new(vec![level; 64], 1, Links::default()).join(0..64, gap)
-            );
-        }
-    }
 }
 
 /// Returns how many more bytes each change takes with the protocols of `level` than with those of `base`.
