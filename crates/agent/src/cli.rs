@@ -200,7 +200,6 @@ pub(crate) enum Client {
     /// Exits 7 if the member still responds.
     ForceLeave {
         /// The member's name.
-        #[arg(value_parser = NonEmptyStringValueParser::new())]
         name: String,
         /// Also remove it from the member list.
         #[arg(long)]
@@ -267,7 +266,6 @@ pub(crate) enum Client {
     /// Exits 8 if the member does not respond.
     Ping {
         /// The member's name.
-        #[arg(value_parser = NonEmptyStringValueParser::new())]
         name: String,
     },
     /// Ping every live member directly.
@@ -343,7 +341,7 @@ pub(crate) enum StateCommand {
     /// Set one of the agent's keys, or a shared key.
     Set {
         /// A key of this agent, such as `load`, or a shared key with its namespace, such as `bucket/n_val`.
-        #[arg(value_name = "[NS/]KEY", value_parser = NonEmptyStringValueParser::new())]
+        #[arg(value_name = "[NS/]KEY")]
         key: String,
         /// The value. Put `--` before a value that starts with a dash, unless it is a negative number.
         value: String,

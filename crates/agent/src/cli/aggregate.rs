@@ -24,7 +24,6 @@ pub(crate) enum AggregateCommand {
     /// The value lasts until the agent stops. Exits 7 if the value cannot be aggregated or violates its schema.
     Set {
         /// The gauge's name: up to 64 bytes without spaces. A node can have up to 64 gauges.
-        #[arg(value_parser = NonEmptyStringValueParser::new())]
         name: String,
         /// A number, such as `5`, `-0.5` or `1e6`.
         #[arg(allow_hyphen_values = true)]
@@ -33,7 +32,6 @@ pub(crate) enum AggregateCommand {
     /// Remove a gauge from the agent.
     Rm {
         /// The gauge's name.
-        #[arg(value_parser = NonEmptyStringValueParser::new())]
         name: String,
     },
     /// List all gauges, with the number of nodes that have each.
@@ -44,7 +42,6 @@ pub(crate) enum AggregateCommand {
     /// Print a gauge's aggregate every second until interrupted.
     Watch {
         /// The gauge: `load1`, `memory_used`, or one set with `bruit agg set`.
-        #[arg(value_parser = NonEmptyStringValueParser::new())]
         name: String,
         #[command(flatten)]
         query_options: QueryOptions,

@@ -29,7 +29,6 @@ pub(crate) enum KvCommand {
     #[command(visible_alias = "set")]
     Put {
         /// The key: up to 1 KiB of text.
-        #[arg(value_parser = NonEmptyStringValueParser::new())]
         key: String,
         /// The value, up to 1 MiB. `-` reads it from standard input, and `@FILE` from a file. Put `--` before a value that starts
         /// with a dash, unless it is a negative number.
