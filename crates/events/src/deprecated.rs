@@ -8,11 +8,11 @@ use std::collections::BTreeSet;
 #[deprecated(since = "0.2.0", note = "renamed to `InfectionState`")]
 pub use crate::InfectionState as Standing;
 
-/// Former name of [`SpreadMode`].
+/// Former name of [`SpreadMode`](crate::SpreadMode).
 #[deprecated(since = "0.2.0", note = "renamed to `SpreadMode`")]
 pub use crate::SpreadMode as Way;
 
-/// Former name of [`ParseEventIdError`].
+/// Former name of [`ParseEventIdError`](crate::ParseEventIdError).
 #[deprecated(since = "0.2.0", note = "renamed to `ParseEventIdError`")]
 pub use crate::ParseEventIdError as BadId;
 

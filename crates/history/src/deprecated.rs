@@ -2,11 +2,11 @@
 
 use crate::{Checksum, EntryId, EntryLog, History};
 
-/// Former name of [`Operation`].
+/// Former name of [`Operation`](crate::Operation).
 #[deprecated(since = "0.2.0", note = "renamed to `Operation`")]
 pub use crate::Operation as What;
 
-/// Former name of [`RangeSummary`].
+/// Former name of [`RangeSummary`](crate::RangeSummary).
 #[deprecated(since = "0.2.0", note = "renamed to `RangeSummary`")]
 pub use crate::RangeSummary as Holds;
 

@@ -27,15 +27,15 @@ pub type Safe = Durability;
 #[deprecated(since = "0.2.0", note = "renamed to `Version`")]
 pub type Stamp = Version;
 
-/// Former name of [`ParseCursorError`].
+/// Former name of [`ParseCursorError`](crate::ParseCursorError).
 #[deprecated(since = "0.2.0", note = "renamed to `ParseCursorError`")]
 pub use crate::ParseCursorError as BadPlace;
 
-/// Former name of [`ParseVersionError`].
+/// Former name of [`ParseVersionError`](crate::ParseVersionError).
 #[deprecated(since = "0.2.0", note = "renamed to `ParseVersionError`")]
 pub use crate::ParseVersionError as BadStamp;
 
-/// Former name of [`KeyHash`].
+/// Former name of [`KeyHash`](crate::KeyHash).
 #[deprecated(since = "0.2.0", note = "renamed to `KeyHash`")]
 pub use crate::KeyHash as Name;
 

@@ -20,11 +20,11 @@ pub type End = SuspicionEnd;
 #[deprecated(since = "0.2.0", note = "renamed to `ProbeStep`")]
 pub type Step = ProbeStep;
 
-/// Former name of [`SuspicionOutcome`].
+/// Former name of [`SuspicionOutcome`](crate::SuspicionOutcome).
 #[deprecated(since = "0.2.0", note = "renamed to `SuspicionOutcome`")]
 pub use crate::SuspicionOutcome as Ended;
 
-/// Former name of [`ProbeAction`].
+/// Former name of [`ProbeAction`](crate::ProbeAction).
 #[deprecated(since = "0.2.0", note = "renamed to `ProbeAction`")]
 pub use crate::ProbeAction as Tried;
 
