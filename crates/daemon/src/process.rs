@@ -33,8 +33,12 @@ pub fn cpu_of_thread() -> Duration {
 
 /// Returns the resident set size of this process, in bytes. Linux only.
 pub fn resident() -> Result<u64> {
-    let statm = read_to_string("/proc/self/statm").context("memory can only be measured on Linux")?;
-    let pages: u64 = statm.split(' ').nth(1).and_then(|f| f.parse().ok()).context("cannot parse /proc/self/statm")?;
+    resident_in("/proc/self/statm")
+}
+
+fn resident_in(path: &str) -> Result<u64> {
+    let statm = read_to_string(path).context("memory can only be measured on Linux")?;
+    let pages: u64 = statm.split(' ').nth(1).and_then(|f| f.parse().ok()).with_context(|| format!("cannot parse {path}"))?;
     Ok(pages * page_size() as u64)
 }
 
@@ -117,12 +121,21 @@ pub fn proportional_mib(process: u32) -> Result<f64> {
 
 #[cfg(all(test, target_os = "linux"))]
 mod tests {
+    use std::io::{Read, Write};
+    use std::process::{Command, Stdio};
+
     /// The sizes that the kernel reports in kB and in pages must agree, whatever the page size.
     #[test]
     fn resident_size_uses_the_system_page_size() {
-        let status = std::fs::read_to_string("/proc/self/status").expect("/proc");
+        // Other tests allocate in this process between the two readings. A child that has echoed a byte is idle.
+        let mut cat = Command::new("cat").stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("cat");
+        cat.stdin.as_mut().expect("a pipe").write_all(b"x").expect("a write");
+        cat.stdout.as_mut().expect("a pipe").read_exact(&mut [0]).expect("an echo");
+
+        let status = std::fs::read_to_string(format!("/proc/{}/status", cat.id())).expect("/proc");
         let kib = super::field(&status, "VmRSS:").expect("a number");
-        let pages = super::resident().expect("/proc") >> 10;
+        let pages = super::resident_in(&format!("/proc/{}/statm", cat.id())).expect("/proc") >> 10;
+        cat.wait().expect("cat exits when its input is closed");
         assert!(pages > kib / 2 && pages < kib * 2, "{pages} KiB in pages, {kib} KiB");
     }
 }
