@@ -16,6 +16,15 @@ pub fn encode(value: &[u8], max_len: usize) -> (Option<String>, Option<String>) 
     valid.map_or_else(|| (None, Some(to_base64(cut))), |text| (Some(text.into()), None))
 }
 
+/// Decodes the fields `name` and `name_base64` of a body. The value is empty if neither is set.
+pub fn decode(name: &str, text: Option<&str>, base64: Option<&str>) -> Result<Vec<u8>, String> {
+    match (text, base64) {
+        (text, None) => Ok(text.unwrap_or_default().into()),
+        (None, Some(encoded)) => from_base64(encoded).map_err(|e| format!("{name}_base64: {e}")),
+        (Some(_), Some(_)) => Err(format!("specify either `{name}` or `{name}_base64`, not both")),
+    }
+}
+
 /// Encodes a base64 field.
 pub fn to_base64(value: &[u8]) -> String {
     BASE64_STANDARD.encode(value)

@@ -29,6 +29,7 @@ pub mod membership;
 pub mod observer;
 pub mod problem;
 pub mod process;
+pub mod query;
 pub mod ring;
 pub mod state;
 pub mod tags;

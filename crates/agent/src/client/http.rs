@@ -102,8 +102,14 @@ impl Socket {
 
     /// Opens a stream of server-sent events, from now on or after the event with this id.
     pub(super) async fn stream(self, path: &str, after: Option<&str>) -> Result<EventStream, Failure> {
+        self.request_stream(&Request::get(path), after).await
+    }
+
+    /// Like [`stream`](Socket::stream), for a request with any method and body.
+    pub(super) async fn request_stream(self, request: &Request, after: Option<&str>) -> Result<EventStream, Failure> {
         let endpoint = self.endpoint.clone();
-        let response = self.send(&Request::get(path), after).await?;
+        let response = self.send(request, after);
+        let response = with_timeout(REQUEST_TIMEOUT, &endpoint, "the request may or may not have been applied", response).await?;
         let status = response.status();
         if !status.is_success() {
             let body = Limited::new(response.into_body(), MAX_EVENT_BYTES).collect().await.map(|body| body.to_bytes());
