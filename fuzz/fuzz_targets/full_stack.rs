@@ -8,6 +8,7 @@ use bruit_stacks::aggregate::Query;
 use bruit_stacks::events::Filter;
 use bruit_stacks::history::Operation;
 use bruit_stacks::kv::{Ack, Mutation};
+use bruit_stacks::query;
 use bruit_stacks::sharing::{self, RingStatus};
 use bruit_stacks::unicast::DirectMessage;
 use libfuzzer_sys::fuzz_target;
@@ -37,7 +38,7 @@ fn write(cluster: &mut Cluster, node: usize, input: &mut Choices<'_>) {
 fn command(cluster: &mut Cluster, node: usize, input: &mut Choices<'_>) {
     let (kind, other) = (input.byte(), (node + 1) % NAMES.len());
     let (text, ring) = (kind.to_string(), sharing::Config::default());
-    cluster.command(node, |full, cx| match kind % 12 {
+    cluster.command(node, |full, cx| match kind % 14 {
         0 => _ = full.event(cx, "event", text.as_bytes(), Filter::default()),
         1 => _ = full.in_also(cx, |state, cx| state.set(cx, "own", &text)),
         2 => _ = full.in_also(cx, |state, cx| state.set_in(cx, "shared", "1", &text)),
@@ -54,6 +55,8 @@ fn command(cluster: &mut Cluster, node: usize, input: &mut Choices<'_>) {
         }
         9 => _ = full.in_kv(cx, |kv, cx| kv.merge(cx)),
         10 => _ = full.force_leave(cx, NAMES[other], kind > 127),
+        11 => _ = full.query(cx, query::Query::new("echo").payload(text)),
+        12 => _ = full.query(cx, query::Query::new("hang").timeout(Duration::from_millis(kind.into())).parallel(1)),
         _ => full.leave(cx),
     });
 }

@@ -11,6 +11,7 @@ fuzz_target!(|bytes: &[u8]| {
     round_trip::<bruit_events::Message>(bytes);
     round_trip::<bruit_aggregate::Message>(bytes);
     round_trip::<bruit_history::Message>(bytes);
+    round_trip::<bruit_query::Direct>(bytes);
     round_trip::<bruit_state::Message>(bytes);
     round_trip::<bruit_stacks::Message>(bytes);
     round_trip::<bruit_stacks::ring::agreement::Message>(bytes);

@@ -5,6 +5,7 @@ use bruit_proto::{CloseReason, Context, NoPeers, PeerId, Reader, Record, Restore
 use bruit_stacks::aggregate::Aggregate;
 use bruit_stacks::beside::Mailbox;
 use bruit_stacks::kv::{self, Kv};
+use bruit_stacks::query::{self, Answer, Outcome, QueryId, Reply, Request};
 use bruit_stacks::unicast::{DirectMessage, Undelivered};
 use bruit_stacks::{CoreConfig, Full, Membership, Spread, history};
 use bruit_wire::{Envelope, Hello, MAX_FRAME};
@@ -39,6 +40,14 @@ struct Pipe {
 }
 
 struct AcceptAll;
+
+impl query::Listener for AcceptAll {
+    fn on_request(&mut self, request: Request) -> Option<Outcome> {
+        (request.name == "echo").then(|| Answer::ok(request.payload).into())
+    }
+    fn on_reply(&mut self, _: QueryId, _: Reply) {}
+    fn on_finished(&mut self, _: QueryId) {}
+}
 
 impl Mailbox for AcceptAll {
     fn take(&mut self, _: PeerId, _: DirectMessage) -> bool {
@@ -113,6 +122,7 @@ impl Cluster {
         let full = Full::full(seed, core, history::Config::default(), Arc::clone(&record), &restored)
             .with_membership(self.membership, Arc::default())
             .with_mailbox(Box::new(AcceptAll))
+            .with_queries(Box::new(AcceptAll))
             .with_state(Arc::default(), &restored)
             .with_aggregate(Aggregate::new(record, Arc::default()).expect("valid settings"), Box::new(drop))
             .with_kv(

@@ -9,6 +9,7 @@ pub(crate) mod custom;
 pub mod inbox;
 #[cfg(feature = "kv")]
 pub mod kv;
+pub mod query;
 #[cfg(feature = "ring")]
 pub mod ring;
 #[cfg(feature = "state")]
@@ -26,6 +27,7 @@ use bruit_stacks::{Full, FullEvent, Membership};
 /// Every feature, in the order in which they are added to the stack.
 const ALL: &[fn(&Plan<'_>) -> Prepared] = &[
     inbox::prepare,
+    query::prepare,
     #[cfg(feature = "state")]
     state::setup::prepare,
     #[cfg(feature = "ring")]

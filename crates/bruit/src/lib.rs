@@ -56,10 +56,11 @@
 //!
 //! **Addressing and confirmation.** [`Node::event_to`] sends an event to the members with matching tags. [`Node::event_wait`]
 //! also waits until enough of them have delivered it. [`Node::send_to`] sends a [direct message](inbox) to one member.
+//! [`Node::query`] runs a [query] on many members and collects their answers.
 //!
 //! # Cargo features
 //!
-//! [`Node`] always provides membership, failure detection, events, direct messages and a history of operator actions.
+//! [`Node`] always provides membership, failure detection, events, direct messages, queries and a history of operator actions.
 //!
 //! | Feature | Module | Adds |
 //! |---|---|---|
@@ -105,6 +106,7 @@ pub use features::aggregate;
 pub use features::inbox;
 #[cfg(feature = "kv")]
 pub use features::kv;
+pub use features::query;
 #[cfg(feature = "ring")]
 pub use features::ring;
 #[cfg(feature = "state")]

@@ -15,7 +15,7 @@
 //! ones, and an hour of virtual time takes about a second. Application logic that performs no I/O can take its events from
 //! [`Cluster::events`] in tests and from [`Node::events`](crate::Node::events) in production.
 //!
-//! # State, key-value store, ring, aggregates and direct messages
+//! # State, key-value store, ring, aggregates, queries and direct messages
 //!
 //! Enable a feature with the method that the builder has for it. [`Cluster::node`] then offers the methods of a real
 //! [`Node`](crate::Node). They are not `async`: a call that has to wait advances virtual time.
@@ -47,6 +47,7 @@ mod deprecated;
 #[cfg(feature = "kv")]
 mod kv;
 mod node;
+mod query;
 #[cfg(feature = "ring")]
 mod ring;
 #[cfg(feature = "state")]
@@ -82,6 +83,7 @@ pub use aggregate::SimAggregates;
 #[cfg(feature = "kv")]
 pub use kv::SimDatabase;
 pub use node::SimNode;
+pub use query::SimQuery;
 #[cfg(feature = "ring")]
 pub use ring::SimRing;
 #[cfg(feature = "state")]

@@ -174,6 +174,7 @@ fn timer_name(timer: &<Full as Protocol>::Timer) -> String {
         beside::Timer::Kv(timer) => format!("kv.{timer:?}"),
         beside::Timer::Ring(timer) => format!("ring.{timer:?}"),
         beside::Timer::RingControl(timer) => format!("ring.{timer:?}"),
+        beside::Timer::Queries(timer) => format!("query.{timer:?}"),
         beside::Timer::Unicast(timer) => match *timer {},
     }
     .to_lowercase()

@@ -2,6 +2,7 @@
 
 mod announcements;
 mod outlook;
+mod queries;
 mod ring;
 pub(crate) mod shared;
 
@@ -21,6 +22,7 @@ use bruit_hyparview::HyParView;
 use bruit_kv::{self as kv, Kv};
 use bruit_proto::guest::Guest;
 use bruit_proto::{Change, Context, Part, PeerId, Peers, Protocol, Rng, StreamId, Time, Wiring};
+use bruit_query::Queries;
 use bruit_ring::agreement::Agreement;
 use bruit_ring::control::{Control, Role};
 use bruit_swim::Swim;
@@ -49,6 +51,8 @@ pub struct Beside<Q: Protocol, R: Protocol = Never> {
     pub(crate) ring_control: Slot<Control, Role>,
     /// The sink replies whether it accepted an incoming message.
     unicast: Slot<Unicast, unicast::Event, bool>,
+    queries: Slot<Queries>,
+    query_host: Option<queries::QueryHost>,
     pub(crate) ring_host: Option<Box<dyn RingHost<Self>>>,
     state_hooks: Option<announcements::StateHooks<R>>,
     has_announced: bool,
@@ -86,7 +90,8 @@ pub enum Event<E, F = Never> {
 compose_with_core! {
     [impl [Q: Protocol, R: Protocol] Beside<Q, R>, tells Event<Q::Event, R::Event>,
      says [Own = Q, Also = R] and Core(core::Event), seats at, fills [Events, Swim, Own, Also, Guest, Kv, Ring], on the wire;]
-    core at [core], indices [3 under [0, 0]] [4 under [0, 1]] [5 under [0, 2]] [9];
+    // As with `optional by`, the messages of membership go to a method.
+    core at [core], indices [3 under [0, 0], required by on_swim_message] [4 under [0, 1]] [5 under [0, 2]] [9];
     // Columns: accessor, field, RNG, peers, tags, and the index, which is also the storage key prefix.
     /// The protocol `Q`: history, or a custom protocol.
     Own: <Own = Q> = call_own, [own], [own_rng], [by core.swim.full_membership()], [tags!(history) | tags!(user)], 1;
@@ -104,6 +109,8 @@ compose_with_core! {
     Unicast: Unicast = call_unicast, [unicast.protocol], [unicast.rng], [core.swim], [tags!(unicast)], 11, optional;
     /// Control of the node's ring status. It has no messages, so it decodes none of its tags.
     RingControl: Control = call_control, [ring_control.protocol], [ring_control.rng], [core.swim], [tags!(ring)], 12, optional;
+    /// Queries.
+    Queries: Queries = call_queries, [queries.protocol], [queries.rng], [core.swim], [tags!(query)], 13, optional;
 }
 
 /// The [`Part`] through which commands reach [`Core`] as a unit. Messages and timers bypass it, because each of Core's protocols
@@ -172,6 +179,8 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
             agreement: Slot::empty(rng("ring")),
             ring_control: Slot::empty(rng("ring control")),
             unicast: Slot::empty(rng("unicast")),
+            queries: Slot::empty(rng("queries")),
+            query_host: None,
             ring_host: None,
             state_hooks: None,
             has_announced: false,
@@ -363,7 +372,8 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
 
     fn on_unicast(&mut self, cx: &mut Context<'_, Self>, event: unicast::Event) {
         let incoming = if let unicast::Event::Came(stream, ..) = event { Some(stream) } else { None };
-        let accepted = self.offer_to_ring(cx, &event).or_else(|| self.unicast.emit(event));
+        let accepted = self.offer_to_ring(cx, &event).or_else(|| self.offer_to_queries(cx, &event));
+        let accepted = accepted.or_else(|| self.unicast.emit(event));
         if let Some(stream) = incoming {
             self.call_unicast(cx, |unicast, cx| unicast.acknowledge(cx, stream, accepted == Some(true)));
         }
@@ -413,6 +423,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
             Said::Guest(event) => match event {},
             Said::Ring(event) | Said::RingControl(event) => match event {},
             Said::Unicast(event) => self.on_unicast(cx, event),
+            Said::Queries(event) => self.on_query_event(cx, event),
             Said::Aggregate(event) => _ = self.aggregate.emit(event),
             Said::Kv(event) => _ = self.kv.emit(event),
         }

@@ -13,6 +13,7 @@ mod full;
 mod internal_keys;
 mod never;
 mod participants;
+pub mod query;
 #[cfg(feature = "state")]
 pub mod sharing;
 mod slot;

@@ -71,6 +71,8 @@ pub struct Unicast {
     /// The messages whose streams are still connecting.
     unsent: Vec<(StreamId, DirectMessage)>,
     pending: BTreeSet<StreamId>,
+    /// The messages in flight that do not count towards [`MAX_PENDING`].
+    unmetered: BTreeSet<StreamId>,
 }
 
 impl Unicast {
@@ -79,15 +81,31 @@ impl Unicast {
     /// # Errors
     /// [`Undelivered`] if the message is too large, `to` is not a live peer, or too many are in flight. Nothing is sent then.
     pub fn send(&mut self, cx: &mut Context<'_, Self>, to: PeerId, message: DirectMessage) -> Result<StreamId, Undelivered> {
-        message.check()?;
-        if !cx.peers.contains(to) {
-            return Err(Undelivered::NotLive);
-        }
+        check(cx, to, &message)?;
         if self.pending.len() == MAX_PENDING {
             return Err(Undelivered::Busy);
         }
         let stream = cx.open(to, Class::Ask, ACK_TIMEOUT);
         self.pending.insert(stream);
+        self.unsent.push((stream, message));
+        Ok(stream)
+    }
+
+    /// Sends a message like [`send`](Unicast::send), for a protocol that limits its own messages in flight. It does not count
+    /// towards [`MAX_PENDING`], and its acknowledgement must arrive within `timeout`.
+    ///
+    /// # Errors
+    /// [`Undelivered`] if the message is too large or `to` is not a live peer. Nothing is sent then.
+    pub fn send_unmetered(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        to: PeerId,
+        message: DirectMessage,
+        timeout: Duration,
+    ) -> Result<StreamId, Undelivered> {
+        check(cx, to, &message)?;
+        let stream = cx.open(to, Class::Ask, timeout);
+        self.unmetered.insert(stream);
         self.unsent.push((stream, message));
         Ok(stream)
     }
@@ -99,16 +117,21 @@ impl Unicast {
         cx.close(stream);
     }
 
-    /// Returns the number of messages in flight.
+    /// Returns the number of messages in flight that count towards [`MAX_PENDING`].
     pub fn pending(&self) -> usize {
         self.pending.len()
     }
 
     fn finish(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, outcome: Result<(), Undelivered>) {
-        if self.pending.remove(&stream) {
+        if self.pending.remove(&stream) || self.unmetered.remove(&stream) {
             cx.notify(Event::Done(stream, outcome));
         }
     }
+}
+
+fn check(cx: &Context<'_, Unicast>, to: PeerId, message: &DirectMessage) -> Result<(), Undelivered> {
+    message.check()?;
+    if cx.peers.contains(to) { Ok(()) } else { Err(Undelivered::NotLive) }
 }
 
 impl Protocol for Unicast {

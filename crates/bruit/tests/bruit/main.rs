@@ -17,6 +17,7 @@ mod kv_api;
 mod live;
 mod multicast;
 mod programs;
+mod query;
 mod ring;
 mod slots;
 mod small_packets;

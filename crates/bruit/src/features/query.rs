@@ -1,0 +1,231 @@
+//! Queries: run a named request on selected members, and collect one outcome from each.
+//!
+//! No feature or builder option is needed. A member registers a [`Handler`] with [`Node::handle_queries`]. Any member can then
+//! ask many of them with [`Node::query`], or one with [`Node::request`].
+//!
+//! ```
+//! use bruit::Node;
+//! use bruit::query::{Answer, Outcome, Query};
+//!
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! let web = Node::bind("127.0.0.1:0").name("web-1").tag("role", "web").start().await?;
+//! let mut handler = web.handle_queries(["deploy"])?;
+//! tokio::spawn(async move {
+//!     while let Some(query) = handler.next().await {
+//!         let output = [b"deployed ", query.payload()].concat();
+//!         query.answer(Answer::ok(output));
+//!     }
+//! });
+//!
+//! let admin = Node::bind("127.0.0.1:0").name("admin").start().await?;
+//! admin.join([web.local_addr().to_string()]).await?;
+//! let mut replies = admin.query(Query::new("deploy").payload("v2").tag("role=web").parallel(1).stop_on_failure()).await?;
+//! assert_eq!(replies.addressed(), ["web-1"]);
+//! while let Some(reply) = replies.next().await {
+//!     assert_eq!(reply.outcome, Outcome::Ok(Answer::ok("deployed v2")));
+//! }
+//! # Ok(()) }
+//! ```
+//!
+//! # Guarantees
+//!
+//! * A query runs at most once on a member, even if messages are lost or either side restarts.
+//! * It never starts after its deadline. This needs no synchronised clocks.
+//! * Each addressed member gets exactly one [`Outcome`], unless the asking node stops first.
+
+mod handler;
+pub(crate) mod router;
+
+pub use bruit_stacks::query::{
+    ANSWER_GRACE, Answer, Counters, DEFAULT_TIMEOUT, InvalidQuery, MAX_NAME, MAX_PAYLOAD, MAX_QUERIES, MAX_REASON, MAX_TIMEOUT,
+    Outcome, Query, QueryId, Reply,
+};
+pub use handler::{Handler, IncomingQuery};
+
+use crate::features::{Feature, Plan, Prepared};
+use crate::node::Node;
+use crate::node::extension::{Extension, Extensions};
+use crate::runtime::driver::Local;
+use crate::runtime::handle::CommandSender;
+use crate::runtime::task::ControlMessage;
+use crate::types::error::Stopped;
+use bruit_stacks::Full;
+use bruit_stacks::query::Started;
+use futures_core::Stream;
+use router::Router;
+use std::fmt;
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+use tokio::sync::mpsc;
+
+/// The error of a query, a request or the registration of a handler.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum QueryError {
+    /// The query or the handler was refused. Nothing was sent.
+    #[error(transparent)]
+    Invalid(#[from] InvalidQuery),
+    /// A [request](Node::request) had this outcome, which is not [`Outcome::Ok`].
+    #[error("request did not succeed: {0}")]
+    Unsuccessful(Outcome),
+    /// The node has stopped.
+    #[error(transparent)]
+    Stopped(#[from] Stopped),
+}
+
+/// A [`Stream`] of the replies to a query, one for each addressed member, returned by [`Node::query`].
+#[must_use = "dropping the replies cancels the query on the members that have not started it"]
+pub struct Replies {
+    started: Started,
+    replies: mpsc::Receiver<Reply>,
+    /// `None` on a simulated node.
+    commands: Option<CommandSender<Full>>,
+}
+
+impl Replies {
+    /// Returns the id of the query.
+    pub fn id(&self) -> QueryId {
+        self.started.id
+    }
+
+    /// Returns the names of the addressed members, in order. They were alive or suspect when the query was made.
+    pub fn addressed(&self) -> &[String] {
+        &self.started.addressed
+    }
+
+    /// Returns the names of the members that match the query but have failed, in order. They get no reply.
+    pub fn down(&self) -> &[String] {
+        &self.started.down
+    }
+
+    /// Waits for the next reply. Returns `None` after the last one, or early if the node has stopped.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: nothing is lost.
+    pub async fn next(&mut self) -> Option<Reply> {
+        poll_fn(|cx| Pin::new(&mut *self).poll_next(cx)).await
+    }
+
+    /// Returns the next reply without waiting, or `None` if none is queued.
+    pub fn try_next(&mut self) -> Option<Reply> {
+        self.replies.try_recv().ok()
+    }
+
+    /// Returns whether no further reply will be returned.
+    pub fn is_finished(&self) -> bool {
+        self.replies.is_closed() && self.replies.is_empty()
+    }
+
+    pub(crate) fn answer_of(reply: Option<Reply>) -> Result<Answer, QueryError> {
+        match reply.ok_or(Stopped)?.outcome {
+            Outcome::Ok(answer) => Ok(answer),
+            outcome => Err(QueryError::Unsuccessful(outcome)),
+        }
+    }
+}
+
+impl Stream for Replies {
+    type Item = Reply;
+
+    fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Reply>> {
+        self.get_mut().replies.poll_recv(cx)
+    }
+}
+
+impl Drop for Replies {
+    fn drop(&mut self) {
+        if let Some(commands) = self.commands.as_ref().filter(|_| !self.replies.is_closed()) {
+            let id = self.id();
+            run_detached(commands, move |full, cx| full.cancel_query(cx, id));
+        }
+    }
+}
+
+impl fmt::Debug for Replies {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Replies").field("id", &self.id()).finish_non_exhaustive()
+    }
+}
+
+/// Runs `f` in the node's task without waiting for it.
+fn run_detached(commands: &CommandSender<Full>, f: impl FnOnce(&mut Full, &mut bruit_proto::Context<'_, Full>) + Send + 'static) {
+    commands.send_detached(ControlMessage::Command(Box::new(move |node, now| node.command(now, f))));
+}
+
+impl Node {
+    /// Starts a [query](crate::query) on the live members that it selects, which may include this node.
+    ///
+    /// # Errors
+    /// Returns [`QueryError::Invalid`] if the query exceeds a limit or matches no live member, or if the node has partial
+    /// membership.
+    ///
+    /// # Cancel safety
+    /// The query may have started. It is then cancelled, as if its [`Replies`] were dropped.
+    pub async fn query(&self, query: Query) -> Result<Replies, QueryError> {
+        let (router, commands) = (Arc::clone(self.query_router()), self.handle().commands().clone());
+        Ok(self.handle().command(move |full, cx| router.ask(full, cx, query, Some(commands))).await??)
+    }
+
+    /// Sends a query to the member with exactly this name, which may be this node, and waits for its answer.
+    ///
+    /// # Errors
+    /// Returns [`QueryError::Unsuccessful`] with any outcome other than success, and otherwise fails like [`Node::query`].
+    ///
+    /// # Cancel safety
+    /// The member may or may not run the query.
+    pub async fn request(
+        &self,
+        member: &str,
+        name: &str,
+        payload: impl Into<Vec<u8>>,
+        timeout: Duration,
+    ) -> Result<Answer, QueryError> {
+        let mut replies = self.query(Query::new(name).member(member).payload(payload).timeout(timeout)).await?;
+        Replies::answer_of(replies.next().await)
+    }
+
+    /// Registers a handler for the queries with these names, or for all queries if there are none. Dropping it unregisters it.
+    ///
+    /// Each query goes to one handler: one that lists its name rather than one for all queries, and the oldest among equals.
+    ///
+    /// # Errors
+    /// Returns [`QueryError::Invalid`] if a name is invalid or the node has partial membership, or [`QueryError::Stopped`].
+    pub fn handle_queries(&self, names: impl IntoIterator<Item = impl Into<String>>) -> Result<Handler, QueryError> {
+        Handler::register(self, names.into_iter().map(Into::into).collect())
+    }
+
+    /// Returns the counters of the queries that this node has asked and received.
+    ///
+    /// # Errors
+    /// Returns [`Stopped`] if the node has stopped.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe.
+    pub async fn query_counters(&self) -> Result<Counters, Stopped> {
+        self.handle().inspect(|full| full.query_counters()).await
+    }
+
+    fn query_router(&self) -> &Arc<Router> {
+        self.extension().expect("each node has a query router")
+    }
+}
+
+impl Extension for Arc<Router> {}
+
+struct Setup;
+
+pub(super) fn prepare(_: &Plan<'_>) -> Prepared {
+    Ok(Some(Box::new(Setup)))
+}
+
+impl Feature for Setup {
+    fn install(&mut self, full: Full, _: &Local, extensions: &mut Extensions) -> Full {
+        let (router, listener) = Router::new(full.swim().is_partial());
+        extensions.add(router);
+        full.with_queries(listener)
+    }
+}

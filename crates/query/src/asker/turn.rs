@@ -1,0 +1,123 @@
+//! The progress of one query on one member.
+
+use crate::{ANSWER_GRACE, Deadline, Delivery, Hello, Outcome, RETRY_DELAY};
+use bruit_kit::Backoff;
+use bruit_proto::{Duration, Time, Wall, mutant};
+
+/// The delay before a probe is repeated.
+const PROBE_DELAY: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_millis(400));
+/// A member's time is shortened by one part in this many, in case its clock is slower. NTP slews a clock by at most 500 ppm.
+const DRIFT_DIVISOR: u32 = 1_000;
+/// The refusals after which a member is busy. One may also be due to an outdated [`Hello`], which the next attempt replaces.
+const MAX_REFUSALS: u32 = 3;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Stage {
+    /// Waits for a [`Hello`]. Every attempt starts here.
+    Probing,
+    /// Waits for a slot to send the request.
+    Queued,
+    /// The request is in flight.
+    Sending,
+    /// Waits for the answer, and sends nothing more.
+    Waiting,
+}
+
+/// What the asker must do after a turn has changed.
+#[derive(Debug)]
+pub(super) enum Step {
+    /// Call [`Turn::on_due`] at this time.
+    Wait(Time),
+    /// Probe the member, and then wait.
+    Probe(Time),
+    /// Queue the request, and then wait.
+    Queue(Time),
+    Finish(Outcome),
+}
+
+#[derive(Debug)]
+pub(super) struct Turn {
+    pub(super) name: String,
+    pub(super) started: Time,
+    pub(super) stage: Stage,
+    /// The number of requests sent.
+    pub(super) attempts: u32,
+    /// The member's session, and the deadline on its clocks. They are fixed once the query may have run.
+    target: Option<(u64, Deadline)>,
+    deadline: Deadline,
+    probes: u32,
+    refusals: u32,
+    is_cancelled: bool,
+}
+
+impl Turn {
+    pub(super) fn new(name: String, now: Time, wall: Wall, timeout: Duration) -> Turn {
+        let (stage, deadline) = (Stage::Probing, Deadline::after(now, wall, timeout));
+        Turn { name, started: now, stage, attempts: 0, target: None, deadline, probes: 0, refusals: 0, is_cancelled: false }
+    }
+
+    pub(super) fn may_have_run(&self) -> bool {
+        self.attempts > self.refusals
+    }
+
+    pub(super) fn on_due(&mut self, now: Time, wall: Wall, is_live: bool) -> Step {
+        if now >= self.deadline.monotonic + ANSWER_GRACE {
+            return Step::Finish(Outcome::Silent);
+        }
+        if self.deadline.remaining(now, wall).is_zero() || (!is_live && !self.may_have_run()) {
+            return self.stop_sending(Outcome::Silent);
+        }
+        let due = self.deadline.monotonic.min(now + PROBE_DELAY.delay(self.probes));
+        self.probes += 1;
+        if is_live { Step::Probe(due) } else { Step::Wait(due) }
+    }
+
+    pub(super) fn on_hello(&mut self, now: Time, wall: Wall, hello: Hello) -> Step {
+        let has_restarted = self.target.is_some_and(|(session, _)| session != hello.session);
+        if !self.may_have_run() || (has_restarted && mutant("queries are repeated after a restart")) {
+            let remaining = self.deadline.remaining(now, wall);
+            self.target = Some((hello.session, Deadline::after(hello.now, hello.wall, remaining - remaining / DRIFT_DIVISOR)));
+        } else if has_restarted {
+            return self.stop_sending(Outcome::Silent);
+        }
+        (self.stage, self.probes) = (Stage::Queued, 0);
+        Step::Queue(self.deadline.monotonic)
+    }
+
+    /// Starts an attempt. Returns the session and the deadline for the request, and when the turn is next due.
+    pub(super) fn send(&mut self) -> ((u64, Deadline), Time) {
+        self.stage = Stage::Sending;
+        self.attempts += 1;
+        (self.target.expect("a queued turn has had a hello"), self.deadline.monotonic + ANSWER_GRACE)
+    }
+
+    pub(super) fn on_sent(&mut self, now: Time, delivery: Delivery) -> Step {
+        self.refusals += u32::from(delivery == Delivery::Refused);
+        if self.is_cancelled {
+            return self.stop_sending(Outcome::Skipped);
+        }
+        if delivery == Delivery::Accepted || self.refusals >= MAX_REFUSALS {
+            return self.stop_sending(Outcome::Busy);
+        }
+        self.stage = Stage::Probing;
+        Step::Wait(self.deadline.monotonic.min(now + RETRY_DELAY.delay(self.attempts)))
+    }
+
+    pub(super) fn cancel(&mut self) -> Step {
+        self.is_cancelled = true;
+        match self.stage {
+            Stage::Sending => Step::Wait(self.deadline.monotonic + ANSWER_GRACE),
+            _ => self.stop_sending(Outcome::Skipped),
+        }
+    }
+
+    /// Ends the turn with `outcome` if the query has certainly not run. Otherwise the member keeps its turn until it answers or
+    /// its time is up, even if it has failed: it may be running the query behind a partition, or in another process.
+    pub(super) fn stop_sending(&mut self, outcome: Outcome) -> Step {
+        if !self.may_have_run() {
+            return Step::Finish(outcome);
+        }
+        self.stage = Stage::Waiting;
+        Step::Wait(self.deadline.monotonic + ANSWER_GRACE)
+    }
+}

@@ -1,0 +1,172 @@
+//! The description of a query, and the selection of its members.
+
+use crate::{DEFAULT_TIMEOUT, MAX_NAME, MAX_PAYLOAD, MAX_QUERIES, MAX_TIMEOUT};
+use bruit_kit::{BadFilter, Filter};
+use bruit_proto::{Duration, PeerId, Record};
+use std::fmt;
+
+/// A named request, and the members that should run it. By default these are all live members, at once.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[must_use]
+pub struct Query {
+    pub(crate) name: String,
+    pub(crate) payload: Vec<u8>,
+    pub(crate) timeout: Duration,
+    pub(crate) parallel: usize,
+    pub(crate) stop_on_failure: bool,
+    members: Vec<String>,
+    globs: Vec<String>,
+    tags: Vec<String>,
+}
+
+impl Query {
+    /// Creates a query for the handlers of `name`, which has 1 to [`MAX_NAME`] bytes.
+    pub fn new(name: impl Into<String>) -> Query {
+        Query {
+            name: name.into(),
+            payload: Vec::new(),
+            timeout: DEFAULT_TIMEOUT,
+            parallel: usize::MAX,
+            stop_on_failure: false,
+            members: Vec::new(),
+            globs: Vec::new(),
+            tags: Vec::new(),
+        }
+    }
+
+    /// Sets the payload, of up to [`MAX_PAYLOAD`] bytes.
+    pub fn payload(mut self, payload: impl Into<Vec<u8>>) -> Query {
+        self.payload = payload.into();
+        self
+    }
+
+    /// Selects the members whose names match `glob`, in which `*` matches any characters and `?` matches one. With several globs
+    /// or [names](Query::member), a member must match one of them.
+    pub fn node(mut self, glob: impl Into<String>) -> Query {
+        self.globs.push(glob.into());
+        self
+    }
+
+    /// Selects the member with exactly this name.
+    pub fn member(mut self, name: impl Into<String>) -> Query {
+        self.members.push(name.into());
+        self
+    }
+
+    /// Requires a tag, given as `key=glob`. A member must match all of them.
+    pub fn tag(mut self, filter: impl Into<String>) -> Query {
+        self.tags.push(filter.into());
+        self
+    }
+
+    /// Sets the time that each member has from the start of its turn: [`DEFAULT_TIMEOUT`] by default, and at most
+    /// [`MAX_TIMEOUT`].
+    pub fn timeout(mut self, timeout: Duration) -> Query {
+        self.timeout = timeout;
+        self
+    }
+
+    /// Runs the query on at most `members` members at a time, in order of name.
+    pub fn parallel(mut self, members: usize) -> Query {
+        self.parallel = members;
+        self
+    }
+
+    /// Skips the members whose turn has not started once any outcome is not a success.
+    pub fn stop_on_failure(mut self) -> Query {
+        self.stop_on_failure = true;
+        self
+    }
+
+    pub(crate) fn check(&self) -> Result<(), InvalidQuery> {
+        check_name(&self.name)?;
+        if self.payload.len() > MAX_PAYLOAD {
+            return Err(InvalidQuery::PayloadTooLarge(self.payload.len()));
+        }
+        if self.timeout.is_zero() || self.timeout > MAX_TIMEOUT {
+            return Err(InvalidQuery::Timeout(self.timeout));
+        }
+        if self.parallel == 0 { Err(InvalidQuery::ZeroParallelism) } else { Ok(()) }
+    }
+
+    /// Returns the names and ids of the matching `members`, in order of name.
+    pub(crate) fn select<'a>(&self, members: impl Iterator<Item = &'a Record>) -> Result<Vec<(String, PeerId)>, InvalidQuery> {
+        let tags = Filter::parse(self.tags.iter().map(String::as_str))?;
+        let globs = self.globs.iter().map(|glob| Filter::all().node(glob)).collect::<Result<Vec<_>, _>>()?;
+        let is_named = |member: &Record| {
+            (globs.is_empty() && self.members.is_empty())
+                || self.members.iter().any(|name| name == member.name())
+                || globs.iter().any(|glob| glob.matches(member.name(), member.tags()))
+        };
+        let matching = members.filter(|member| is_named(member) && tags.matches(member.name(), member.tags()));
+        let mut selected: Vec<_> = matching.map(|member| (member.name().to_owned(), member.id())).collect();
+        selected.sort_unstable();
+        Ok(selected)
+    }
+}
+
+/// Checks the name of a query.
+///
+/// # Errors
+/// [`InvalidQuery::Name`] if it is empty or longer than [`MAX_NAME`].
+pub fn check_name(name: &str) -> Result<(), InvalidQuery> {
+    if (1..=MAX_NAME).contains(&name.len()) { Ok(()) } else { Err(InvalidQuery::Name(name.len())) }
+}
+
+/// The reason why a query was not started.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum InvalidQuery {
+    /// The name's size in bytes, which is zero or exceeds [`MAX_NAME`].
+    Name(usize),
+    /// The payload's size in bytes, which exceeds [`MAX_PAYLOAD`].
+    PayloadTooLarge(usize),
+    /// The timeout, which is zero or exceeds [`MAX_TIMEOUT`].
+    Timeout(Duration),
+    /// The parallelism is zero.
+    ZeroParallelism,
+    /// A name glob or tag filter is invalid.
+    Filter(BadFilter),
+    /// No live member matches.
+    NoMatch {
+        /// The names of the failed members that match.
+        down: Vec<String>,
+    },
+    /// The node has partial membership, so it does not know all members.
+    PartialMembership,
+    /// [`MAX_QUERIES`] other queries of this node are in progress.
+    TooManyQueries,
+}
+
+impl From<BadFilter> for InvalidQuery {
+    fn from(error: BadFilter) -> InvalidQuery {
+        InvalidQuery::Filter(error)
+    }
+}
+
+impl fmt::Display for InvalidQuery {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            InvalidQuery::Name(size) => write!(f, "invalid query name: {size} bytes; use 1 to {MAX_NAME}"),
+            InvalidQuery::PayloadTooLarge(size) => write!(f, "payload is too large: {size} bytes; send at most {MAX_PAYLOAD}"),
+            InvalidQuery::Timeout(timeout) => {
+                write!(f, "invalid timeout {timeout:?}: use more than zero and at most {MAX_TIMEOUT:?}")
+            }
+            InvalidQuery::ZeroParallelism => f.write_str("invalid parallelism 0: use at least 1"),
+            InvalidQuery::Filter(error) => error.fmt(f),
+            InvalidQuery::NoMatch { down } => match &down[..] {
+                [] => f.write_str("no live member matches the query"),
+                [name] => write!(f, "no live member matches the query: {name} matches but is down"),
+                [name, others @ ..] => {
+                    write!(f, "no live member matches the query: {name} and {} more match but are down", others.len())
+                }
+            },
+            InvalidQuery::PartialMembership => f.write_str("queries need full membership, and this node has partial membership"),
+            InvalidQuery::TooManyQueries => {
+                write!(f, "too many queries in progress (limit {MAX_QUERIES}); wait for one to complete")
+            }
+        }
+    }
+}
+
+impl std::error::Error for InvalidQuery {}

@@ -1,0 +1,141 @@
+//! Connects queries to membership, which carries their probes, and to direct messages, which carry requests and answers.
+
+use super::Beside;
+use crate::query::{Counters, InvalidQuery, Listener, Outcome, Query, QueryId, Started};
+use bruit_proto::{Context, Origin, PeerId, Protocol, StreamId};
+use bruit_query::{Delivery, Event, Outgoing, PORT, Queries, Transfer};
+use bruit_swim::{self as swim, Status};
+use bruit_unicast::{self as unicast, DirectMessage, Undelivered, Unicast};
+use std::collections::BTreeMap;
+
+/// The sequence number that makes a ping the probe of a query. A node that runs queries replies with a query hello, and any other
+/// with the usual ack, so no announcement is needed. Ordinary pings count up from a number below 2^14.
+const PROBE_SEQ: u32 = u32::MAX;
+
+/// The state that the stack keeps for queries.
+pub(super) struct QueryHost {
+    listener: Box<dyn Listener>,
+    /// The direct messages in flight. The protocol limits their number.
+    transfers: BTreeMap<StreamId, Transfer>,
+}
+
+impl<Q: Protocol, R: Protocol> Beside<Q, R> {
+    /// Enables queries, which reserve port 2 of direct messages. Call this before the node starts.
+    #[must_use]
+    pub fn with_queries(mut self, listener: Box<dyn Listener>) -> Self {
+        self.queries.protocol = Some(Queries::new(&self.core.swim().me().record));
+        self.query_host = Some(QueryHost { listener, transfers: BTreeMap::new() });
+        self.unicast.protocol.get_or_insert_with(Unicast::default);
+        self
+    }
+
+    /// Starts a query, whose replies the listener receives in later turns. Returns `None` if queries are not enabled.
+    ///
+    /// # Errors
+    /// Fails if the query exceeds a limit or matches no live member, or if this node has partial membership.
+    pub fn query(&mut self, cx: &mut Context<'_, Self>, query: Query) -> Option<Result<Started, InvalidQuery>> {
+        let swim = self.core.swim();
+        if swim.is_partial() {
+            return self.queries.get().map(|_| Err(InvalidQuery::PartialMembership));
+        }
+        let members: Vec<_> = swim.members().map(|member| (member.status, member.record.clone())).collect();
+        let live = members.iter().filter(|(status, _)| status.is_live()).map(|(_, record)| &**record);
+        let failed = members.iter().filter(|(status, _)| *status == Status::Dead).map(|(_, record)| &**record);
+        self.call_queries(cx, |queries, cx| queries.ask(cx, query, live, failed))
+    }
+
+    /// Skips the members to which a query of this node has not been sent.
+    pub fn cancel_query(&mut self, cx: &mut Context<'_, Self>, id: QueryId) {
+        self.call_queries(cx, |queries, cx| queries.cancel(cx, id));
+        self.drain(cx);
+    }
+
+    /// Answers a query that the listener has received. Only the first answer counts.
+    pub fn answer_query(&mut self, cx: &mut Context<'_, Self>, id: QueryId, outcome: Outcome) {
+        self.call_queries(cx, |queries, cx| queries.answer(cx, id, outcome));
+        self.drain(cx);
+    }
+
+    /// Returns the counters of queries, which are zero if queries are not enabled.
+    pub fn query_counters(&self) -> Counters {
+        self.queries.get().map(Queries::counters).unwrap_or_default()
+    }
+
+    /// Returns the number of queries that this node is asking or answering.
+    pub fn queries_in_progress(&self) -> usize {
+        self.queries.get().map_or(0, Queries::in_progress)
+    }
+
+    /// Passes the probes of queries and their acks to that protocol, and all other messages to membership.
+    pub(super) fn on_swim_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: swim::Message) {
+        let handled = match (&message, from.peer, from.path.stream()) {
+            (swim::Message::Ping { seq: PROBE_SEQ, .. }, _, None) => self.call_queries(cx, |it, cx| it.on_probe(cx, from)),
+            (swim::Message::Ack { seq: PROBE_SEQ, .. }, Some(peer), None) => {
+                self.call_queries(cx, |it, cx| it.on_unsupported(cx, peer))
+            }
+            _ => None,
+        };
+        if handled.is_none() {
+            self.call_swim(cx, |swim, cx| swim.on_message(cx, from, message));
+        }
+    }
+
+    /// Handles an event of direct messages, and returns whether it is accepted. Returns `None` if it does not concern queries.
+    pub(super) fn offer_to_queries(&mut self, cx: &mut Context<'_, Self>, event: &unicast::Event) -> Option<bool> {
+        match event {
+            unicast::Event::Came(_, from, DirectMessage { port: PORT, payload }) => {
+                self.call_queries(cx, |queries, cx| queries.on_direct_message(cx, *from, payload))
+            }
+            unicast::Event::Came(..) => None,
+            unicast::Event::Done(stream, result) => {
+                let transfer = self.query_host.as_mut()?.transfers.remove(stream)?;
+                self.report_transfer(cx, transfer, *result);
+                Some(true)
+            }
+        }
+    }
+
+    pub(super) fn on_query_event(&mut self, cx: &mut Context<'_, Self>, event: Event) {
+        let Some(QueryHost { listener, .. }) = &mut self.query_host else { return };
+        match event {
+            Event::Probe(member) => {
+                self.call_swim(cx, |swim, cx| cx.send(member, swim::Message::Ping { seq: PROBE_SEQ, digest: swim.digest() }));
+            }
+            Event::Send(outgoing) => self.start_transfer(cx, outgoing),
+            Event::Request(request) => {
+                let id = request.id;
+                if let Some(outcome) = listener.on_request(request) {
+                    self.call_queries(cx, |queries, cx| queries.answer(cx, id, outcome));
+                }
+            }
+            Event::Reply(id, reply) => listener.on_reply(id, reply),
+            Event::Finished(id) => listener.on_finished(id),
+        }
+    }
+
+    fn start_transfer(&mut self, cx: &mut Context<'_, Self>, Outgoing { transfer, to, payload, timeout }: Outgoing) {
+        if to == self.core.swim().me().id() {
+            return self.transfer_locally(cx, transfer, to, &payload);
+        }
+        let message = DirectMessage { port: PORT, payload };
+        let sent = self.call_unicast(cx, |unicast, cx| unicast.send_unmetered(cx, to, message, timeout));
+        match (sent.expect("queries enable direct messages"), &mut self.query_host) {
+            (Ok(stream), Some(host)) => _ = host.transfers.insert(stream, transfer),
+            (sent, _) => self.report_transfer(cx, transfer, sent.map(drop)),
+        }
+    }
+
+    fn transfer_locally(&mut self, cx: &mut Context<'_, Self>, transfer: Transfer, me: PeerId, payload: &[u8]) {
+        let is_accepted = self.call_queries(cx, |queries, cx| queries.on_direct_message(cx, me, payload)) == Some(true);
+        self.report_transfer(cx, transfer, if is_accepted { Ok(()) } else { Err(Undelivered::Refused) });
+    }
+
+    fn report_transfer(&mut self, cx: &mut Context<'_, Self>, transfer: Transfer, result: Result<(), Undelivered>) {
+        let delivery = match result {
+            Ok(()) => Delivery::Accepted,
+            Err(Undelivered::Refused) => Delivery::Refused,
+            Err(_) => Delivery::Unknown,
+        };
+        self.call_queries(cx, |queries, cx| queries.on_sent(cx, transfer, delivery));
+    }
+}
