@@ -5,6 +5,7 @@ mod find;
 mod http;
 mod kv;
 mod print;
+mod process;
 mod reset;
 mod ring;
 mod wait;

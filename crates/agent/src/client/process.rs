@@ -1,0 +1,256 @@
+//! Runs the commands of `bruit watch` and `bruit handle`.
+//!
+//! A command runs without a shell, in a process group of its own. A run is over when that process exits. Processes that it leaves
+//! behind keep running, because starting a service is a common thing to do, but nothing waits for them.
+
+use super::Failure;
+use rustix::process::{Pid, Signal, kill_process_group, test_kill_process_group};
+use std::ffi::OsString;
+use std::fmt;
+use std::future::pending;
+use std::io;
+use std::os::unix::process::ExitStatusExt;
+use std::process::{ExitStatus, Stdio};
+use std::time::Duration;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::unix::pipe;
+use tokio::process::{Child, Command};
+use tokio::signal::unix::{self, SignalKind};
+use tokio::sync::Semaphore;
+use tokio::time::{sleep, timeout};
+
+/// How long a process group has between SIGTERM and SIGKILL.
+pub(super) const GRACE_PERIOD: Duration = Duration::from_secs(2);
+/// The interval at which a terminated process group is checked for remaining processes.
+const GROUP_POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// The output pipes that are kept open for processes that outlive their command: a quarter of the usual 1,024 file descriptors.
+/// Beyond that, a pipe is closed, and such a process gets SIGPIPE if it writes.
+static LEFTOVER_PIPES: Semaphore = Semaphore::const_new(256);
+
+/// One run of a command.
+pub(super) struct Invocation<'a> {
+    /// The program and its arguments. It must not be empty.
+    pub(super) command: &'a [OsString],
+    /// Variables that are added to the inherited environment.
+    pub(super) environment: &'a [(OsString, OsString)],
+    /// The contents of standard input.
+    pub(super) input: &'a [u8],
+    pub(super) timeout: Duration,
+    /// How many bytes of standard output and standard error to capture. With `None`, both are inherited.
+    pub(super) capture: Option<usize>,
+}
+
+/// How a run ended.
+#[derive(Debug)]
+pub(super) enum Outcome {
+    Exited(ExitStatus),
+    TimedOut(Duration),
+    Cancelled,
+    /// The command could not be started or awaited.
+    Error(io::Error),
+}
+
+/// The captured output of a run.
+#[derive(Debug, Default)]
+pub(super) struct Captured {
+    pub(super) bytes: Vec<u8>,
+    pub(super) is_truncated: bool,
+}
+
+impl Invocation<'_> {
+    /// Runs the command. Its process group is terminated when the timeout expires or `cancel` completes.
+    pub(super) async fn run(&self, cancel: impl Future<Output = ()>) -> (Outcome, Captured) {
+        let (mut child, mut capture) = match self.spawn() {
+            Ok(spawned) => spawned,
+            Err(error) => return (Outcome::Error(error), Captured::default()),
+        };
+        let stdin = child.stdin.take();
+        let feed = async {
+            if let Some(mut stdin) = stdin {
+                // A command need not read its input.
+                _ = stdin.write_all(self.input).await;
+            }
+        };
+        let read = async {
+            if let Some(capture) = &mut capture {
+                capture.read_to_end().await;
+            }
+        };
+        let outcome = tokio::select! {
+            outcome = self.supervise(&mut child, cancel) => outcome,
+            never = async { tokio::join!(feed, read); pending().await } => never,
+        };
+        (outcome, capture.map(Capture::finish).unwrap_or_default())
+    }
+
+    fn spawn(&self) -> io::Result<(Child, Option<Capture>)> {
+        let mut command = Command::new(&self.command[0]);
+        command.args(&self.command[1..]).envs(self.environment.iter().cloned()).env_remove("BRUIT_KEY_FILE");
+        command.stdin(Stdio::piped()).process_group(0);
+        let Some(limit) = self.capture else { return Ok((command.spawn()?, None)) };
+        // One pipe for both streams preserves their order.
+        let (reader, writer) = io::pipe()?;
+        command.stdout(writer.try_clone()?).stderr(writer);
+        let pipe = pipe::Receiver::from_owned_fd(reader.into())?;
+        Ok((command.spawn()?, Some(Capture { pipe, limit, captured: Captured::default() })))
+    }
+
+    async fn supervise(&self, child: &mut Child, cancel: impl Future<Output = ()>) -> Outcome {
+        let outcome = tokio::select! {
+            biased;
+            status = child.wait() => return status.map_or_else(Outcome::Error, Outcome::Exited),
+            () = cancel => Outcome::Cancelled,
+            () = sleep(self.timeout) => Outcome::TimedOut(self.timeout),
+        };
+        terminate(child).await;
+        outcome
+    }
+}
+
+/// Sends SIGTERM to the child's process group, and SIGKILL if any of it remains after [`GRACE_PERIOD`].
+async fn terminate(child: &mut Child) {
+    let Some(group) = child.id().and_then(|id| Pid::from_raw(id as i32)) else { return };
+    _ = kill_process_group(group, Signal::TERM);
+    // A process that is stopped, for example because it read from the terminal, handles the signal only when it continues.
+    _ = kill_process_group(group, Signal::CONT);
+    let exited = async {
+        _ = child.wait().await;
+        while test_kill_process_group(group).is_ok() {
+            sleep(GROUP_POLL_INTERVAL).await;
+        }
+    };
+    if timeout(GRACE_PERIOD, exited).await.is_err() {
+        _ = kill_process_group(group, Signal::KILL);
+        // The child may have moved to another group. This waits for it, so that the next run cannot overlap with it.
+        _ = child.kill().await;
+    }
+}
+
+/// Collects the beginning of a command's output and discards the rest, so that the command never blocks on a full pipe.
+struct Capture {
+    pipe: pipe::Receiver,
+    limit: usize,
+    captured: Captured,
+}
+
+impl Capture {
+    const CHUNK_SIZE: usize = 16 << 10;
+
+    async fn read_to_end(&mut self) {
+        let mut chunk = vec![0; Self::CHUNK_SIZE];
+        while let Ok(length @ 1..) = self.pipe.read(&mut chunk).await {
+            self.append(&chunk[..length]);
+        }
+    }
+
+    fn append(&mut self, bytes: &[u8]) {
+        let space = self.limit - self.captured.bytes.len();
+        self.captured.is_truncated |= bytes.len() > space;
+        self.captured.bytes.extend(bytes.iter().take(space));
+    }
+
+    /// Reads what is left in the pipe, without waiting for processes that still hold it open.
+    fn finish(mut self) -> Captured {
+        let mut chunk = vec![0; Self::CHUNK_SIZE];
+        // The pipe is read directly, because the runtime may not have noticed yet that it is readable.
+        while !self.captured.is_truncated
+            && let Ok(length @ 1..) = rustix::io::read(&self.pipe, &mut chunk[..])
+        {
+            self.append(&chunk[..length]);
+        }
+        let Capture { mut pipe, captured, .. } = self;
+        if let Ok(permit) = LEFTOVER_PIPES.try_acquire() {
+            tokio::spawn(async move {
+                _ = tokio::io::copy(&mut pipe, &mut tokio::io::sink()).await;
+                drop(permit);
+            });
+        }
+        captured
+    }
+}
+
+impl Outcome {
+    pub(super) fn is_success(&self) -> bool {
+        matches!(self, Outcome::Exited(status) if status.success())
+    }
+}
+
+/// Completes the sentence "the command ...".
+impl fmt::Display for Outcome {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Outcome::Exited(status) => match status.code() {
+                Some(code) => write!(f, "exited with code {code}"),
+                None => write!(f, "was killed by signal {}", status.signal().unwrap_or_default()),
+            },
+            Outcome::TimedOut(limit) => write!(f, "timed out after {}", humantime::format_duration(*limit)),
+            Outcome::Cancelled => f.write_str("was cancelled"),
+            Outcome::Error(error) => write!(f, "could not be run: {error}"),
+        }
+    }
+}
+
+/// Installs handlers for SIGINT, SIGTERM and SIGHUP, and returns a future that completes on the first of them.
+///
+/// A signal from the terminal does not reach a command's process group, so the caller has to cancel its runs.
+pub(super) fn stop_signal() -> Result<impl Future<Output = ()>, Failure> {
+    let listen = |kind| unix::signal(kind).map_err(|e| Failure::new(Failure::FAILED, format!("cannot handle signals: {e}")));
+    let (mut interrupt, mut terminate) = (listen(SignalKind::interrupt())?, listen(SignalKind::terminate())?);
+    let mut hangup = listen(SignalKind::hangup())?;
+    Ok(async move {
+        tokio::select! {
+            _ = interrupt.recv() => {}
+            _ = terminate.recv() => {}
+            _ = hangup.recv() => {}
+        }
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LONG: Duration = Duration::from_secs(120);
+
+    async fn run(script: &str, input: &[u8], cancel: impl Future<Output = ()>) -> (Outcome, Captured) {
+        let command = ["sh".into(), "-c".into(), script.into()];
+        let environment = [("GREETING".into(), "$(hello)".into())];
+        Invocation { command: &command, environment: &environment, input, timeout: LONG, capture: Some(16) }.run(cancel).await
+    }
+
+    #[tokio::test]
+    async fn input_and_environment_reach_the_command_and_both_outputs_are_captured_in_order() {
+        let (outcome, output) = run(r#"cat >&2; printf %s "$GREETING"; exit 3"#, b"input ", pending()).await;
+        assert_eq!(outcome.to_string(), "exited with code 3");
+        assert_eq!((&output.bytes[..], output.is_truncated), (&b"input $(hello)"[..], false));
+    }
+
+    #[tokio::test]
+    async fn a_command_that_ignores_large_input_and_floods_its_output_still_ends() {
+        let (outcome, output) = run("head -c 1000000 /dev/zero", &[0; 1 << 20], pending()).await;
+        assert!(outcome.is_success());
+        assert_eq!((output.bytes.len(), output.is_truncated), (16, true));
+    }
+
+    #[tokio::test]
+    async fn a_process_that_is_left_behind_is_neither_awaited_nor_killed() {
+        let (outcome, output) = run("sleep 600 & echo $!", b"", pending()).await;
+        assert!(outcome.is_success());
+        let pid = Pid::from_raw(String::from_utf8(output.bytes).unwrap().trim().parse().unwrap()).unwrap();
+        rustix::process::kill_process(pid, Signal::KILL).expect("it was still running");
+    }
+
+    #[tokio::test]
+    async fn cancelling_kills_a_process_group_that_ignores_sigterm() {
+        let folder = tempfile::tempdir().unwrap();
+        let fifo = folder.path().join("fifo");
+        assert!(Command::new("mkfifo").arg(&fifo).status().await.unwrap().success());
+        // The reader sees the end of the file when the last process of the group has gone.
+        let mut reader = Command::new("cat").arg(&fifo).stdout(Stdio::piped()).spawn().unwrap();
+        let mut stdout = reader.stdout.take().unwrap();
+        let started = async { _ = stdout.read_u8().await };
+        let script = format!("trap '' TERM; exec >'{}'; sleep 600 & echo; wait", fifo.display());
+        assert!(matches!(run(&script, b"", started).await.0, Outcome::Cancelled));
+        timeout(LONG, reader.wait()).await.expect("the group has ended").unwrap();
+    }
+}
