@@ -14,6 +14,10 @@ pub struct Health {
     pub ok: bool,
     /// Whether the agent should receive traffic.
     pub ready: bool,
+    /// Whether the member list can be relied on: it has matched another member's, or the agent has no cluster to join; and the
+    /// agent is neither cut off nor leaving. Older agents omit this.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub synced: Option<bool>,
     /// Whether each check passes.
     #[cfg_attr(test, schemars(with = "Checks"))]
     pub checks: BTreeMap<String, bool>,

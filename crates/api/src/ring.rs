@@ -32,6 +32,10 @@ pub struct Ring {
     pub slots: u16,
     /// A hash that is equal on nodes that agree on the slot owners, or null if the ring has no owners.
     pub version: Option<String>,
+    /// Whether the node has received the ring status of other members, or has determined that it is alone. Older agents omit
+    /// this.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub synced: Option<bool>,
     /// The ring members, sorted by name.
     pub members: Vec<RingMember>,
 }

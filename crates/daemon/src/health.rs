@@ -12,6 +12,8 @@ pub(super) struct Health {
     checks: BTreeMap<&'static str, Option<String>>,
     /// Whether the agent should receive traffic. Only a local fault makes this false; a peer's fault does not.
     pub(super) ready: bool,
+    /// Whether the member list can be relied on.
+    pub(super) is_synced: bool,
     /// Whether a feature has begun its part of a graceful leave.
     pub(super) is_leaving: bool,
     /// Lifeguard's local health: 0 is healthy.
@@ -42,6 +44,7 @@ impl Health {
             (feature.health)(&mut health, agent, freshness).await?;
         }
         let is_leaving = health.is_leaving || *agent.phase.borrow() != Phase::Running;
+        health.is_synced &= !is_leaving;
         health.require("running", is_leaving.then(|| "the agent is leaving".into()));
         Ok(health)
     }

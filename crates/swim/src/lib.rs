@@ -199,6 +199,7 @@ pub struct Swim {
     maintenance: maintenance::Maintenance,
     /// The number of probes started. At one per second it overflows after 136 years.
     probes: u32,
+    has_synced: bool,
     /// The state supplied by an overlay protocol, or `None` if SWIM alone determines the membership.
     partial_view: Option<Box<partial_view::PartialView>>,
 }
@@ -218,6 +219,7 @@ impl Swim {
             active: Lazy::default(),
             maintenance: maintenance::Maintenance::default(),
             probes: 0,
+            has_synced: false,
             partial_view: None,
             config,
         }

@@ -245,6 +245,8 @@ impl Swim {
     /// Compares a peer's digest with the local one. A mismatch on two consecutive pings or acks starts a delta sync.
     pub(crate) fn compare(&mut self, cx: &mut Context<'_, Self>, from: Origin, digest: u32) {
         let Some(peer) = from.peer else { return };
+        // Contact has resumed, so the members that were declared dead during the isolation may be alive.
+        self.has_synced &= !self.is_isolated();
         match self.members.status(peer) {
             // A new node receives pings from many unknown peers. Delta syncs will fetch their records.
             None if self.is_settling() => {}
@@ -262,6 +264,7 @@ impl Swim {
             return;
         }
         if digest == self.advertised_digest() {
+            self.has_synced = true;
             if self.active.isolation.mismatch.count > 0 {
                 self.active.isolation.mismatch.count = 0;
             }
@@ -280,6 +283,12 @@ impl Swim {
             self.on_digest_mismatch();
             self.start_delta(cx, peer);
         }
+    }
+
+    /// Returns whether the list of live members has matched that of another node, since the start or the last isolation. Until
+    /// then, live members may be missing from it or listed as dead.
+    pub fn has_synced(&self) -> bool {
+        self.has_synced
     }
 
     /// Returns the digest that pings and acks carry.

@@ -93,6 +93,13 @@ impl Full {
         self.ring_control.get().filter(|_| self.ring_host.is_some())
     }
 
+    /// Returns whether the node has discovered the cluster and, unless it is alone, has endpoint state from another member.
+    /// Until then its ring may lack members.
+    pub fn is_ring_synced(&self) -> bool {
+        self.ring_control().is_some_and(Control::is_discovered)
+            && (self.swim().is_empty() || self.live_others().any(|peer| self.has_state_of(peer)))
+    }
+
     /// Calls [`Control::set_awaiting_seeds`]. It takes effect at the end of the node's next turn.
     pub fn set_ring_awaiting_seeds(&mut self, is_awaiting: bool) {
         if let Some(control) = self.ring_control.get_mut() {
@@ -139,8 +146,11 @@ impl Full {
         if self.swim().is_empty() {
             return if self.swim().is_joining() { Discovery::Joining } else { Discovery::Alone };
         }
-        let is_known = |peer| self.state().and_then(|state| state.endpoint(peer)).is_some_and(|endpoint| !endpoint.is_blank());
-        if self.live_others().all(is_known) { Discovery::Complete } else { Discovery::Partial }
+        if self.live_others().all(|peer| self.has_state_of(peer)) { Discovery::Complete } else { Discovery::Partial }
+    }
+
+    fn has_state_of(&self, peer: PeerId) -> bool {
+        self.state().and_then(|state| state.endpoint(peer)).is_some_and(|endpoint| !endpoint.is_blank())
     }
 
     fn check_ring_health(&mut self, cx: &Context<'_, Self>) {

@@ -169,3 +169,16 @@ fn seed_redirects_joiners_beyond_its_byte_budget() {
     let (sent, redirected) = (world.traffic(0).bytes(), world.protocol(0).counters().sent_on);
     assert!(sent <= 270_000 && redirected >= 250, "{sent} bytes, {redirected} redirects");
 }
+
+#[test]
+fn a_joiner_is_synced_only_once_it_has_all_members() {
+    for seed in 0..8 {
+        let mut c = Cluster::new(12, seed);
+        (2..12).for_each(|i| c.join(i));
+        c.h.run(secs(30));
+        assert!(c.h.site(1).has_synced() && !c.h.site(12).has_synced());
+        c.join(12);
+        c.until(secs(5), |c| c.h.site(12).has_synced()).expect("the joiner syncs");
+        assert_eq!(c.h.site(12).members().filter(|member| member.is_live()).count(), 12, "seed {seed}");
+    }
+}

@@ -19,6 +19,7 @@ struct Contact {
     dead: usize,
     /// Whether any member, of any status, is known other than those restored from the data directory.
     has_met: bool,
+    has_synced: bool,
     is_isolated: bool,
     /// The last failed probe got some response, such as a refused connection, so the network was working.
     peer_was_down: bool,
@@ -37,6 +38,7 @@ impl Contact {
             live: others().filter(|member| member.is_live()).count().max(neighbours),
             dead: others().filter(|member| member.status == Status::Dead).count(),
             has_met: neighbours > 0 || others().any(|member| !member.is_restored()),
+            has_synced: swim.has_synced(),
             is_isolated: swim.is_isolated(),
             peer_was_down: swim.last_failure_was_remote(),
             is_partial: swim.is_partial(),
@@ -67,7 +69,7 @@ pub(super) async fn check(health: &mut Health, agent: &Agent, freshness: Freshne
     // If only one peer is unresponsive, that peer is as likely to be at fault as this agent. Neighbours in a partial view
     // are not probed over TCP, so that evidence is missing and the threshold is one higher.
     let tolerated = if contact.is_partial { 2 } else { 1 };
-    let is_cut_off = is_lost && !has_no_seed && contact.live + contact.dead > tolerated && !contact.peer_was_down;
+    let is_cut_off = is_lost && contact.live + contact.dead > tolerated && !contact.peer_was_down;
     let has_joined = has_met || has_no_seed;
 
     let remedy = if has_joined && !is_lost { String::new() } else { remedy(agent, seeds).await? };
@@ -77,7 +79,8 @@ pub(super) async fn check(health: &mut Health, agent: &Agent, freshness: Freshne
     health.report("connected", is_lost.then(|| format!("no other member answers; {remedy}{gone}")));
     health.report("reachable", fault.as_ref().map(NetworkFault::to_string));
     health.report("punctual", contact.delay_problem());
-    health.ready &= !is_cut_off && !fault.is_some_and(|fault| fault.is_local);
+    health.is_synced = !is_cut_off && (contact.has_synced || (has_no_seed && contact.dead == 0));
+    health.ready &= (!is_cut_off || has_no_seed) && !fault.is_some_and(|fault| fault.is_local);
     health.score = contact.score;
     Ok(())
 }
