@@ -5,8 +5,10 @@ mod bench;
 mod help;
 mod kv;
 mod lab;
+mod members;
 mod ring;
 mod wait;
+mod watch;
 
 use bruit::Membership;
 use bruit_daemon::settings::{AgentOptions, Dissemination};
@@ -27,8 +29,10 @@ pub(crate) use lab::{
     ArticleOptions, CheckOptions, CompareOptions, Compared, Detector, DetectorOptions, Lab, LabRun, PaperOptions, Papers,
     ReplayOptions, ReportOptions, RunOptions, RunStateOptions, ServeOptions, SweepOptions,
 };
+pub(crate) use members::MemberFilter;
 pub(crate) use ring::RingCommand;
 pub(crate) use wait::WaitOptions;
+pub(crate) use watch::{WatchCommand, WatchOptions};
 
 /// Gossip-based cluster membership, failure detection, events and replicated data.
 #[derive(Debug, Parser)]
@@ -124,6 +128,12 @@ pub(crate) enum Command {
     /// Exits 8 on timeout, and reports each unmet condition with its last observed state. An error that waiting cannot fix ends
     /// the command immediately: 2 for invalid usage, 4 if permission is denied, 7 if the agent does not run the feature.
     Wait(WaitOptions),
+    /// Run a command whenever members, keys or the ring change.
+    ///
+    /// The command gets a complete JSON snapshot on standard input: once at the start, and then whenever the snapshot has
+    /// changed. Runs never overlap, and a failed run is retried. While the agent is down or not synced, the command does not run.
+    #[command(subcommand)]
+    Watch(WatchCommand),
     /// Validate or show an agent's settings.
     #[command(subcommand)]
     Config(Config),
@@ -170,10 +180,13 @@ pub(crate) enum Client {
     /// Shows each member's name, status, address and tags. With partial membership, only the agent's neighbours are listed.
     Members {
         /// Show only this member. Exits 6 if it is unknown.
+        #[arg(conflicts_with = "MemberFilter")]
         name: Option<String>,
         /// Show only members with this status: alive, suspect, dead or left.
         #[arg(long, conflicts_with = "name")]
         status: Option<String>,
+        #[command(flatten)]
+        filter: MemberFilter,
     },
     /// Show the agent's partial view of the cluster.
     ///

@@ -4,13 +4,17 @@ mod aggregate;
 mod find;
 mod http;
 mod kv;
+mod members;
 mod print;
 mod process;
 mod reset;
 mod ring;
 mod wait;
+mod watch;
 
-use crate::cli::{AggregateCommand, Client, EventCommand, EventOptions, Format, KvCommand, Output, StateCommand, WaitOptions};
+use crate::cli::{
+    AggregateCommand, Client, EventCommand, EventOptions, Format, KvCommand, Output, StateCommand, WaitOptions, WatchCommand,
+};
 use crate::output;
 use anyhow::{Context, Result};
 use bruit_api::activity::{Activity, ActivityKind};
@@ -18,9 +22,9 @@ use bruit_api::aggregate::Coverage;
 use bruit_api::events::{NewEvent, SentEvent};
 use bruit_api::failure_detection::Reachability;
 use bruit_api::health::Health;
-use bruit_api::membership::{ForceLeave, Join, Leave, MembershipMode};
+use bruit_api::membership::{ForceLeave, Join, Leave};
 use bruit_api::problem::{ProblemCode, ProblemDetails};
-use bruit_api::process::{Info, NewLogFilter};
+use bruit_api::process::NewLogFilter;
 use bruit_api::state::NewValue;
 use bruit_api::tags::TagPatch;
 use bruit_daemon::BAD_CONFIG;
@@ -83,25 +87,12 @@ pub(crate) fn run(command: &Client, agent: Option<String>, format: Output) -> Re
             Client::State(StateCommand::Set { .. } | StateCommand::Rm { .. }) => {
                 print_reply(command, kv::write_state(agent, &request).await?, format)
             }
-            Client::Members { name: None, .. } if format == Output::Text => {
-                let done = print_reply(command, socket.request(&request).await?, format)?;
-                if is_partial(agent).await {
-                    println!(
-                        "Only neighbours are listed: this agent uses partial membership. `bruit peers` shows the cluster size."
-                    );
-                }
-                Ok(done)
+            Client::Members { name: None, filter, .. } => {
+                members::list(command, filter, socket.request(&request).await?, agent, format).await
             }
             _ => print_reply(command, socket.request(&request).await?, format),
         }
     })
-}
-
-/// Returns whether the agent uses partial membership.
-async fn is_partial(agent: Option<&str>) -> bool {
-    let Ok(socket) = find::agent(agent).await else { return false };
-    let info = socket.request(&Request::get("/v1/info")).await;
-    info.and_then(Reply::decode::<Info>).is_ok_and(|info| info.membership == MembershipMode::Partial)
 }
 
 /// Runs a `bruit kv` command.
@@ -112,6 +103,11 @@ pub(crate) fn kv(command: &KvCommand, agent: Option<String>, format: Output) -> 
 /// Runs `bruit wait`.
 pub(crate) fn wait(options: &WaitOptions, agent: Option<String>, format: Format) -> Result<ExitCode> {
     with_agent(agent, async |agent| wait::run(options, agent, format).await)
+}
+
+/// Runs `bruit watch`.
+pub(crate) fn watch(command: &WatchCommand, agent: Option<String>) -> Result<ExitCode> {
+    with_agent(agent, async |agent| watch::run(command, agent).await)
 }
 
 /// Runs `command` on a new runtime and reports its failure. It is passed the agent from `--agent` or `BRUIT_AGENT`, if any.

@@ -28,6 +28,7 @@ pub fn run() -> ExitCode {
         Command::Client(command) => client::run(&command, cli.agent, cli.output),
         Command::Kv(command) => client::kv(&command, cli.agent, cli.output),
         Command::Wait(options) => client::wait(&options, cli.agent, lines),
+        Command::Watch(command) => client::watch(&command, cli.agent),
         Command::Config(Config::Validate(options)) => config::validate(&options, cli.agent.as_deref(), lines),
         // If any settings are given, show those instead of the running agent's.
         Command::Config(Config::Show { origin, options }) if cli.agent.is_some() && *options == AgentOptions::default() => {

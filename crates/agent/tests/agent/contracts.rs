@@ -56,10 +56,13 @@ const EXAMPLES: &[(&str, &str)] = &[
 ];
 /// Commands that run until they are interrupted.
 const ENDLESS: &[&str] = &["monitor", "state watch", "agg watch", "kv watch", "demo", "lab serve"];
-/// Commands whose output is not checked here. An agent prints nothing, `kv merge` needs two databases, `leave` comes last, and
-/// the others take seconds even at their smallest.
+/// Commands whose output is not checked here. An agent and a watch print nothing, `kv merge` needs two databases, `leave`
+/// comes last, and the others take seconds even at their smallest.
 const NOT_RUN: &[&str] = &[
     "agent",
+    "watch members",
+    "watch kv",
+    "watch ring",
     "kv merge",
     "leave",
     "bench agent",

@@ -127,7 +127,12 @@ impl Agent {
 
     /// Spawns the command without waiting for a log line or reading standard error.
     pub(crate) fn spawn_silent(command: &mut Command) -> Agent {
-        Agent { child: command.stderr(Stdio::piped()).spawn().expect("the process starts"), log: None }
+        Agent::of(command.stderr(Stdio::piped()).spawn().expect("the process starts"))
+    }
+
+    /// Takes over a running process.
+    pub(crate) fn of(child: Child) -> Agent {
+        Agent { child, log: None }
     }
 
     pub(crate) fn signal(&self, signal: &str) {

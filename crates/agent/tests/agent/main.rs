@@ -57,3 +57,4 @@ mod tags;
 mod terminal;
 mod wait;
 mod wait_command;
+mod watch;

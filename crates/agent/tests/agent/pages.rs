@@ -156,6 +156,7 @@ pages! {
     database "docs/database.md" 11
     overlay "docs/overlay.md" 12
     ring "docs/ring.md" 13
+    watch "docs/watch.md" 20
     http_api "docs/http-api.md" 7
     simulator "docs/simulator.md" 8
     reproductions "docs/reproductions.md" 9

@@ -1,0 +1,58 @@
+//! The arguments of `bruit watch`.
+
+use super::MemberFilter;
+use super::wait::positive_duration;
+use clap::{Args, Subcommand};
+use std::ffi::OsString;
+use std::time::Duration;
+
+/// The subcommands of `bruit watch`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum WatchCommand {
+    /// Watch the member list.
+    ///
+    /// The snapshot is an array of objects with name, status, addresses and tags, sorted by name. A suspect member counts as
+    /// alive.
+    Members {
+        /// Only members with this status.
+        #[arg(long, value_parser = ["alive", "dead", "left"])]
+        status: Option<String>,
+        #[command(flatten)]
+        filter: MemberFilter,
+        #[command(flatten)]
+        options: WatchOptions,
+    },
+    /// Watch keys of the key-value store.
+    ///
+    /// The snapshot is an array of objects with key and value, sorted by key. A value that is not UTF-8 is in value_base64.
+    Kv {
+        /// Only keys that start with this.
+        #[arg(default_value = "", hide_default_value = true)]
+        prefix: String,
+        #[command(flatten)]
+        options: WatchOptions,
+    },
+    /// Watch the hash ring.
+    ///
+    /// The snapshot is an object with the ring's version and its members, sorted by name.
+    Ring {
+        #[command(flatten)]
+        filter: MemberFilter,
+        #[command(flatten)]
+        options: WatchOptions,
+    },
+}
+
+/// The arguments that all watches share.
+#[derive(Args, Debug)]
+pub(crate) struct WatchOptions {
+    /// Run the command once the snapshot has not changed for this long. Continuous changes delay a run by at most ten times this.
+    #[arg(long, value_name = "TIME", default_value = "200ms", value_parser = humantime::parse_duration)]
+    pub(crate) debounce: Duration,
+    /// End a run, with its process group, after this long.
+    #[arg(long, value_name = "TIME", default_value = "60s", value_parser = positive_duration)]
+    pub(crate) timeout: Duration,
+    /// The program and its arguments. No shell is involved.
+    #[arg(last = true, required = true, value_name = "COMMAND")]
+    pub(crate) command: Vec<OsString>,
+}

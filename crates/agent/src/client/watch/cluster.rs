@@ -1,0 +1,132 @@
+//! Snapshots of the member list and of the ring.
+
+use super::session::{ProcessId, Session, unavailable};
+use super::{COALESCE_INTERVAL, Publisher, REFRESH_INTERVAL};
+use crate::client::http::EventStream;
+use crate::client::{AGENT_STOPPED, Failure, HEALTH_PATH, members};
+use bruit::Filter;
+use bruit_api::activity::ActivityKind;
+use bruit_api::health::Health;
+use bruit_api::membership::{Member, MemberStatus};
+use bruit_api::ring::Ring;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use tokio::time::{Instant, timeout_at};
+
+pub(super) struct Source<'a> {
+    subject: Subject<'a>,
+    filter: Filter,
+    /// The last process of the agent that had a live peer, unless that same process has since seen all its peers go.
+    had_peers: Option<ProcessId>,
+}
+
+enum Subject<'a> {
+    Members { status: Option<&'a str> },
+    Ring,
+}
+
+impl<'a> Source<'a> {
+    pub(super) fn members(filter: Filter, status: Option<&'a str>) -> Source<'a> {
+        Source { subject: Subject::Members { status }, filter, had_peers: None }
+    }
+
+    pub(super) fn ring(filter: Filter) -> Source<'a> {
+        Source { subject: Subject::Ring, filter, had_peers: None }
+    }
+
+    /// Publishes snapshots for as long as the agent can be relied on.
+    pub(super) async fn follow(&mut self, session: &Session<'_>, publisher: &mut Publisher) -> Result<Infallible, Failure> {
+        // The stream is opened first, so that no change falls between a read and the stream.
+        let mut events = session.stream("/v1/stream").await?;
+        loop {
+            publisher.publish(&self.read(session).await?);
+            self.await_change(&mut events).await?;
+        }
+    }
+
+    async fn read(&mut self, session: &Session<'_>) -> Result<Value, Failure> {
+        // The order matters: data that is read before the agent has synced is incomplete, whatever a later check says.
+        check_synced(&session.get(HEALTH_PATH).await?)?;
+        let mut members: Vec<Member> = session.get("/v1/members").await?;
+        let ring: Option<Ring> = if let Subject::Ring = self.subject { Some(session.get("/v1/ring").await?) } else { None };
+        session.verify().await?;
+
+        // Most suspicions are refuted within a second, which is no reason to reconfigure anything.
+        for suspect in members.iter_mut().filter(|member| member.status == MemberStatus::Suspect) {
+            suspect.status = MemberStatus::Alive;
+        }
+        self.check_peers(session.process, &members)?;
+        members.retain(|member| members::matches(&self.filter, member));
+        if let Subject::Members { status: Some(status) } = self.subject {
+            members.retain(|member| member.status.as_str() == status);
+        }
+        ring.map_or_else(|| Ok(describe_members(&members)), |ring| describe_ring(&ring, &members))
+    }
+
+    /// Rejects the view of an agent that has lost its peers by restarting. Without seeds or a data directory, it cannot know
+    /// that it belongs to a cluster until a member contacts it.
+    fn check_peers(&mut self, process: ProcessId, members: &[Member]) -> Result<(), Failure> {
+        let has_peers = members.iter().filter(|member| member.status == MemberStatus::Alive).count() > 1;
+        if !has_peers && self.had_peers.is_some_and(|earlier| earlier != process) {
+            return Err(unavailable("the agent has restarted and has not found the other members yet"));
+        }
+        self.had_peers = has_peers.then_some(process);
+        Ok(())
+    }
+
+    /// Returns shortly after an event that may change the snapshot, or after [`REFRESH_INTERVAL`].
+    async fn await_change(&self, events: &mut EventStream) -> Result<(), Failure> {
+        let mut deadline = Instant::now() + REFRESH_INTERVAL;
+        while Instant::now() < deadline
+            && let Ok(event) = timeout_at(deadline, events.next()).await
+        {
+            let event = event?.ok_or_else(|| unavailable(AGENT_STOPPED))?;
+            if self.is_affected_by(&event["kind"].as_str().unwrap_or_default().into()) {
+                deadline = deadline.min(Instant::now() + COALESCE_INTERVAL);
+            }
+        }
+        Ok(())
+    }
+
+    fn is_affected_by(&self, kind: &ActivityKind) -> bool {
+        use ActivityKind::{Changed, Dead, Isolated, Lagged, Left, State, StateRemoved, Up};
+        matches!(
+            (kind, &self.subject),
+            (Up | Dead | Left | Changed | Isolated | Lagged, _) | (State | StateRemoved, Subject::Ring)
+        )
+    }
+}
+
+fn check_synced(health: &Health) -> Result<(), Failure> {
+    match health.synced {
+        Some(true) => Ok(()),
+        Some(false) => {
+            let cause = ["running", "joined", "connected"].iter().find_map(|check| health.problems.get(*check));
+            let cause = cause.map_or_else(String::new, |cause| format!(": {cause}"));
+            Err(unavailable(format!("the agent's member list is not synced{cause}")))
+        }
+        None => Err(Failure::new(Failure::CONFLICT, "the agent runs an older version: restart it with this binary")),
+    }
+}
+
+/// Leaves out the fields that change although nothing has happened to a member: its incarnation and the age of its status.
+fn describe_members(members: &[Member]) -> Value {
+    let describe = |m: &Member| json!({ "name": m.name, "status": m.status, "addresses": m.addresses, "tags": m.tags });
+    members.iter().map(describe).collect()
+}
+
+/// Describes the ring and those of its members that are `selected`.
+fn describe_ring(ring: &Ring, selected: &[Member]) -> Result<Value, Failure> {
+    if ring.synced != Some(true) {
+        return Err(unavailable("the agent has not received the ring status of the other members yet"));
+    }
+    let selected: BTreeMap<&str, &Member> = selected.iter().map(|member| (member.name.as_str(), member)).collect();
+    let members = ring.members.iter().filter_map(|owner| {
+        let Member { name, addresses, tags, .. } = selected.get(owner.name.as_str())?;
+        Some(json!({
+            "name": name, "standing": owner.standing, "slots": owner.slots, "held": owner.held, "addresses": addresses, "tags": tags,
+        }))
+    });
+    Ok(json!({ "version": ring.version, "slots": ring.slots, "members": members.collect::<Vec<_>>() }))
+}

@@ -1,0 +1,171 @@
+//! `bruit watch` and the filters of `bruit members`, against real agents.
+
+use crate::machine::{Agent, Machine, assert_exit, start_three, start_three_with, text};
+use crate::wait::{self, Deadline};
+use serde_json::{Value, json};
+use std::fs::{self, File};
+
+/// A watch of the agent `a`, whose standard output and standard error go to files.
+struct Watch {
+    process: Agent,
+    output: String,
+    log: String,
+}
+
+impl Watch {
+    fn start(machine: &Machine, arguments: &str, script: &str) -> Watch {
+        let name = arguments.split(' ').next().unwrap();
+        let (output, log) = (machine.path(&format!("{name}.out")), machine.path(&format!("{name}.log")));
+        let mut command = machine.command(&["watch"]);
+        command.args(arguments.split(' ')).args(["--agent", "a", "--", "sh", "-c", script]).current_dir(&machine.0);
+        let child = command.stdout(File::create(&output).unwrap()).stderr(File::create(&log).unwrap()).spawn().unwrap();
+        Watch { process: Agent::of(child), output, log }
+    }
+
+    /// Waits until the last snapshot that the command printed satisfies `predicate`, and returns all snapshots.
+    #[track_caller]
+    fn until(&self, predicate: impl Fn(&Value) -> bool) -> Vec<Value> {
+        let deadline = Deadline::new();
+        loop {
+            let output = fs::read_to_string(&self.output).unwrap();
+            let all: Vec<Value> = output.lines().map_while(|line| serde_json::from_str(line).ok()).collect();
+            if all.last().is_some_and(&predicate) {
+                return all;
+            }
+            deadline.pause(output + &fs::read_to_string(&self.log).unwrap());
+        }
+    }
+
+    #[track_caller]
+    fn until_logged(&self, expected: &str) {
+        wait::until(expected, || fs::read_to_string(&self.log).unwrap().contains(expected));
+    }
+}
+
+fn names(members: &Value) -> String {
+    members.as_array().unwrap().iter().map(|member| member["name"].as_str().unwrap()).collect()
+}
+
+#[track_caller]
+fn succeed(machine: &Machine, line: &str) {
+    assert_exit(&machine.bruit(&line.split(' ').collect::<Vec<_>>()), 0);
+}
+
+#[test]
+fn members_are_filtered_by_tag_and_name() {
+    let machine = Machine::new();
+    let _agents = start_three(&machine);
+    let listed = |filter: &[&str]| names(&machine.json(&[&["members", "--agent", "a"], filter].concat()));
+    assert_eq!(listed(&["--tag", "role=w*"]), "b");
+    assert_eq!(listed(&["--node", "?", "--status", "alive"]), "abc");
+    assert_eq!(listed(&["--node", "c", "--tag", "role=web"]), "");
+    assert_exit(&machine.bruit(&["members", "--agent", "a", "--tag", "role"]), 2);
+}
+
+#[test]
+fn the_command_runs_only_when_the_selected_members_change() {
+    let machine = Machine::new();
+    let [_a, b, _c] = start_three(&machine);
+    let watch = Watch::start(&machine, "members --tag role=web --status alive", "cat");
+    let first = watch.until(|members| names(members) == "b").remove(0);
+    assert_eq!(first, json!([{ "name": "b", "status": "alive", "addresses": first[0]["addresses"], "tags": { "role": "web" } }]));
+    for line in ["reload --agent a", "tags --set zone=1 --agent c", "event deploy --agent c", "tags --set role=web --agent c"] {
+        succeed(&machine, line);
+    }
+    watch.until(|members| names(members) == "bc");
+    drop(b);
+    assert_eq!(watch.until(|members| names(members) == "c").iter().map(names).collect::<Vec<_>>(), ["b", "bc", "c"]);
+}
+
+#[test]
+fn the_snapshot_of_keys_has_values_but_no_versions() {
+    let machine = Machine::new();
+    let _agent = machine.start("a", &[]);
+    let watch = Watch::start(&machine, "kv app/", "cat");
+    watch.until(|keys| *keys == json!([]));
+    succeed(&machine, "kv put app/a $(1)");
+    watch.until(|keys| keys[0]["value"] == "$(1)");
+    fs::write(machine.path("binary"), [0xFF]).unwrap();
+    for line in ["kv put app/a $(1) --ttl 1h", "kv put other 1", &format!("kv put app/b @{}", machine.path("binary"))] {
+        succeed(&machine, line);
+    }
+    watch.until(|keys| !keys[1].is_null());
+    succeed(&machine, "kv del app/a");
+    let (a, b) = (json!({ "key": "app/a", "value": "$(1)" }), json!({ "key": "app/b", "value_base64": "/w==" }));
+    assert_eq!(watch.until(|keys| *keys == json!([b])), [json!([]), json!([a]), json!([a, b]), json!([b])]);
+}
+
+/// The agent has no seeds and no data directory, so after its restart it takes itself for a new cluster.
+#[test]
+fn a_restarted_agent_that_has_forgotten_the_cluster_causes_no_run() {
+    let machine = Machine::new();
+    let [a, b, c] = start_three_with(&machine, &["--ring", "ready", "--profile", "lan"]);
+    let address = machine.json(&["info", "--agent", "a"])["bound"].as_str().unwrap().to_owned();
+    succeed(&machine, "wait --replicas 3 --ring-members 3 --timeout 2m --agent a");
+    succeed(&machine, "kv put key 1 --ack 3 --wait 50s --agent a");
+    let [members, ring, keys] = ["members --node ?", "ring", "kv"].map(|arguments| Watch::start(&machine, arguments, "cat"));
+    members.until(|members| names(members) == "abc");
+    ring.until(|ring| names(&ring["members"]) == "abc");
+    keys.until(|keys| keys[0]["value"] == "1");
+
+    [&b, &c].iter().for_each(|peer| peer.signal("-STOP"));
+    drop(a);
+    let _a = machine.start_at("a", &address, &["--ring", "ready", "--profile", "lan"]);
+    members.until_logged("has not found the other members");
+    ring.until_logged("has not found the other members");
+    keys.until_logged("has lost its replica");
+    [&b, &c].iter().for_each(|peer| peer.signal("-CONT"));
+
+    succeed(&machine, "tags --set done=1 --agent c");
+    succeed(&machine, "kv put key 2 --agent c");
+    assert!(members.until(|members| members[2]["tags"]["done"] == "1").iter().all(|members| names(members) == "abc"));
+    assert!(
+        ring.until(|ring| ring["members"][2]["tags"]["done"] == "1").iter().all(|ring| names(&ring["members"]).contains("bc"))
+    );
+    assert_eq!(keys.until(|keys| keys[0]["value"] == "2").len(), 2);
+}
+
+#[test]
+fn the_first_run_waits_until_the_agent_has_joined() {
+    let machine = Machine::new();
+    let watch = Watch::start(&machine, "members", "cat");
+    watch.until_logged("no agent named");
+    let seed = crate::share::address();
+    let _a = machine.start("a", &["--join", &seed]);
+    watch.until_logged("not synced: no seed");
+    let _b = machine.start_at("b", &seed, &[]);
+    assert_eq!(watch.until(|members| names(members) == "ab").len(), 1);
+}
+
+#[test]
+fn a_run_that_hangs_or_fails_is_retried_and_a_signal_ends_the_watch() {
+    let machine = Machine::new();
+    let _agent = machine.start("a", &[]);
+    let hanging = Watch::start(&machine, "kv --timeout 100ms", "sleep 600");
+    hanging.until_logged("sh timed out after 100ms; retrying in 2s");
+
+    let failing = Watch::start(&machine, "members", "test -e fixed || exit 3; trap 'touch ended' TERM; cat; sleep 600 & wait");
+    failing.until_logged("sh exited with code 3; retrying in 1s");
+    fs::write(machine.path("fixed"), "").unwrap();
+    failing.until(|members| names(members) == "a");
+    failing.process.signal("-TERM");
+    assert!(failing.process.wait().0.success());
+    assert!(machine.0.join("ended").exists());
+}
+
+#[test]
+fn errors_that_waiting_cannot_fix_end_the_watch() {
+    let machine = Machine::new();
+    let _agents = [machine.start("a", &[]), machine.start("p", &["--membership", "partial"])];
+    for (line, code, message) in [
+        ("watch members --agent a -- no-such-program", 78, "cannot run no-such-program"),
+        ("watch members --agent a --tag role -- true", 2, "expected key=glob"),
+        ("watch members --agent a", 2, "COMMAND"),
+        ("watch ring --agent a -- true", 7, "ring"),
+        ("watch members --agent p -- true", 7, "partial membership"),
+    ] {
+        let out = machine.bruit(&line.split(' ').collect::<Vec<_>>());
+        assert_exit(&out, code);
+        assert!(text(&out.stderr).contains(message), "{line}: {}", text(&out.stderr));
+    }
+}
