@@ -23,6 +23,7 @@ const FEATURES: &[fn() -> Vec<Operation>] = &[
     crate::membership::operations,
     crate::observer::operations,
     crate::process::operations,
+    crate::query::operations,
     crate::ring::operations,
     crate::state::operations,
     crate::tags::operations,

@@ -6,6 +6,7 @@ keywords! {
     /// The machine-readable cause of an error. The meaning of a code never changes.
     pub enum ProblemCode {
         AgainstSchema = "against-schema",
+        AlreadyClaimed = "already-claimed",
         Answers = "answers",
         BadConfig = "bad-config",
         BadRequest = "bad-request",
@@ -54,6 +55,7 @@ keywords! {
         UnknownNamespace = "unknown-namespace",
         UnknownNode = "unknown-node",
         UnknownNumber = "unknown-number",
+        UnknownQuery = "unknown-query",
         UnresolvedSeed = "unresolved-seed",
         WrittenElsewhere = "written-elsewhere",
         WrongMethod = "wrong-method",

@@ -1,6 +1,8 @@
 //! Queries: requests that run on selected members and return each member's answer.
 
 use crate::bytes;
+#[cfg(test)]
+use crate::openapi::Operation;
 use serde::{Deserialize, Serialize};
 
 /// A request to run a query.
@@ -278,6 +280,41 @@ impl OutcomeCounts {
             (Outcome::Skipped, self.skipped),
         ]
     }
+}
+
+#[cfg(test)]
+pub(crate) fn operations() -> Vec<Operation> {
+    const UNKNOWN: &str = "`unknown-query`: the query has expired, was answered, or its handler has disconnected.";
+    vec![
+        Operation::new("post", "/v1/queries")
+            .summary(
+                "Run a query on the selected members, and stream their results as server-sent events. Closing the connection \
+                 cancels the query for the members that have not started it.",
+            )
+            .body::<NewQuery>()
+            .stream::<QueryEvent>()
+            .problem(404, "`unknown-member`: no live member matches the selection."),
+        Operation::new("post", "/v1/query-handlers")
+            .summary(
+                "Register a handler for as long as the connection is open, and stream its queries as server-sent events. When \
+                 the connection closes, its unanswered queries fail.",
+            )
+            .body::<NewHandler>()
+            .stream::<HandlerEvent>(),
+        Operation::new("post", "/v1/queries/{id}/claim")
+            .summary("Claim a query immediately before starting it. This succeeds only once, and only before the deadline.")
+            .path("id", "The id from the handler's stream.")
+            .json::<Claim>("The handler may start the query.")
+            .problem(404, UNKNOWN)
+            .problem(409, "`already-claimed`: the query must not be started again."),
+        Operation::new("post", "/v1/queries/{id}/answer")
+            .summary("Answer a query, or refuse one that was not claimed.")
+            .path("id", "The id from the handler's stream.")
+            .body::<Answer>()
+            .json::<Answered>("The agent sends the answer to the asking node.")
+            .problem(404, UNKNOWN)
+            .problem(409, "`already-claimed`: a claimed query may have run, so it cannot be refused with `busy`."),
+    ]
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use super::log::Log;
 use crate::features::aggregate::StandingQueries;
 use crate::features::network::NetworkState;
+use crate::features::query::PendingQueries;
 use crate::features::ring::Forwarder;
 use crate::features::tags::AgentTags;
 use crate::settings::{AgentOptions, Loaded, Settings};
@@ -44,6 +45,8 @@ pub struct Agent {
     pub(super) started_at: SystemTime,
     /// The aggregate queries that `aggregate.keep` runs every second.
     pub(super) standing_queries: StandingQueries,
+    /// The queries that await the answer of a connected handler.
+    pub(super) pending_queries: PendingQueries,
     /// Forwards requests to the owners of their keys, if `forward` is set.
     pub(super) forwarder: Option<Forwarder>,
     /// The API caller that requested the leave. Unset if a signal did.
@@ -80,6 +83,7 @@ impl Agent {
             started: Instant::now(),
             started_at: SystemTime::now(),
             standing_queries: StandingQueries::default(),
+            pending_queries: PendingQueries::default(),
             leave_requested_by: OnceLock::new(),
             skips_handover: AtomicBool::new(false),
             tags,

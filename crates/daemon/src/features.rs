@@ -14,6 +14,7 @@ pub(crate) mod kv;
 pub(crate) mod membership;
 pub(crate) mod network;
 pub(crate) mod process;
+pub(crate) mod query;
 pub(crate) mod ring;
 pub(crate) mod state;
 pub(crate) mod storage;
@@ -39,6 +40,7 @@ pub(crate) const FEATURES: &[Feature] = &[
     tags::FEATURE,
     encryption::FEATURE,
     events::FEATURE,
+    query::FEATURE,
     history::FEATURE,
     state::FEATURE,
     aggregate::FEATURE,
