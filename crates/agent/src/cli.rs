@@ -6,6 +6,7 @@ mod help;
 mod kv;
 mod lab;
 mod members;
+mod query;
 mod ring;
 mod wait;
 mod watch;
@@ -30,6 +31,7 @@ pub(crate) use lab::{
     ReplayOptions, ReportOptions, RunOptions, RunStateOptions, ServeOptions, SweepOptions,
 };
 pub(crate) use members::MemberFilter;
+pub(crate) use query::QueryCommand;
 pub(crate) use ring::RingCommand;
 pub(crate) use wait::WaitOptions;
 pub(crate) use watch::{WatchCommand, WatchOptions};
@@ -120,6 +122,7 @@ pub(crate) enum Command {
     /// the last write wins.
     #[command(subcommand)]
     Kv(KvCommand),
+    Query(QueryCommand),
     /// Wait until the agent is ready, or until other conditions hold.
     ///
     /// Polls the agent until all the given conditions hold in its view of the cluster. Without a condition, waits until the agent

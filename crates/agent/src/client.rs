@@ -7,13 +7,15 @@ mod kv;
 mod members;
 mod print;
 mod process;
+mod query;
 mod reset;
 mod ring;
 mod wait;
 mod watch;
 
 use crate::cli::{
-    AggregateCommand, Client, EventCommand, EventOptions, Format, KvCommand, Output, StateCommand, WaitOptions, WatchCommand,
+    AggregateCommand, Client, EventCommand, EventOptions, Format, KvCommand, Output, QueryCommand, StateCommand, WaitOptions,
+    WatchCommand,
 };
 use crate::output;
 use anyhow::{Context, Result};
@@ -98,6 +100,11 @@ pub(crate) fn run(command: &Client, agent: Option<String>, format: Output) -> Re
 /// Runs a `bruit kv` command.
 pub(crate) fn kv(command: &KvCommand, agent: Option<String>, format: Output) -> Result<ExitCode> {
     with_agent(agent, async |agent| kv::run(command, agent, format).await)
+}
+
+/// Runs `bruit query`.
+pub(crate) fn query(command: &QueryCommand, agent: Option<String>, format: Format) -> Result<ExitCode> {
+    with_agent(agent, async |agent| query::run(command, agent, format).await)
 }
 
 /// Runs `bruit wait`.

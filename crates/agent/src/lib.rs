@@ -27,6 +27,7 @@ pub fn run() -> ExitCode {
         Command::Agent(options) => bruit_daemon::run(*options, output::colours(&std::io::stderr())),
         Command::Client(command) => client::run(&command, cli.agent, cli.output),
         Command::Kv(command) => client::kv(&command, cli.agent, cli.output),
+        Command::Query(command) => client::query(&command, cli.agent, lines),
         Command::Wait(options) => client::wait(&options, cli.agent, lines),
         Command::Watch(command) => client::watch(&command, cli.agent),
         Command::Config(Config::Validate(options)) => config::validate(&options, cli.agent.as_deref(), lines),

@@ -3,6 +3,7 @@
 mod aggregate;
 mod event;
 pub(super) mod kv;
+pub(super) mod query;
 mod ring;
 mod state;
 mod why;

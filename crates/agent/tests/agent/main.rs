@@ -38,6 +38,7 @@ mod permissions;
 mod phi;
 #[path = "../../../bruit/tests/bruit/programs.rs"]
 mod programs;
+mod query;
 mod reload;
 mod restart;
 mod ring;
