@@ -181,9 +181,7 @@ impl Asker {
         let active = self.queries.get_mut(&ltime).expect("a turn belongs to a query");
         active.running -= 1;
         let (stops, is_last) = (active.query.stop_on_failure && !outcome.is_ok(), active.running == 0);
-        if outcome != Outcome::Silent || !mutant("silent members are not reported") {
-            report(cx, counters, self.id(ltime), Reply { node: turn.name, outcome, elapsed: cx.now.since(turn.started) });
-        }
+        report(cx, counters, self.id(ltime), Reply { node: turn.name, outcome, elapsed: cx.now.since(turn.started) });
         if stops {
             self.skip_waiting(cx, counters, ltime);
         }
@@ -210,7 +208,7 @@ impl Asker {
     fn skip_waiting(&mut self, cx: &mut Context<'_, Queries>, counters: &mut Counters, ltime: u64) {
         let id = self.id(ltime);
         let Some(active) = self.queries.get_mut(&ltime) else { return };
-        for (node, _) in active.waiting.drain(..) {
+        for (node, _) in active.waiting.drain(..).skip(usize::from(mutant("a skipped member is not reported"))) {
             report(cx, counters, id, Reply { node, outcome: Outcome::Skipped, elapsed: Duration::ZERO });
         }
     }
@@ -227,12 +225,12 @@ impl Asker {
                 self.schedule.set((member, ltime), cx.now);
                 continue;
             }
-            let (query, earlier_attempts) = (&self.queries[&ltime].query, turn.attempts);
+            let (query, earlier_attempts, round_trip_ms) = (&self.queries[&ltime].query, turn.attempts, turn.round_trip_ms);
             let ((session, deadline), due) = turn.send();
             let request =
                 Request { id, from: self.name.clone(), name: query.name.clone(), payload: query.payload.clone(), deadline };
-            let message = Direct::Request { session, request };
-            cx.notify(Event::Send(Outgoing::new(Transfer::Request(member, ltime), member, &message, earlier_attempts)));
+            let (transfer, message) = (Transfer::Request(member, ltime), Direct::Request { session, round_trip_ms, request });
+            cx.notify(Event::Send(Outgoing::new(transfer, member, &message, earlier_attempts, round_trip_ms)));
             counters.retries += u64::from(earlier_attempts > 0);
             self.schedule.set((member, ltime), due);
             self.in_flight += 1;

@@ -28,14 +28,15 @@ mod outcome;
 mod query;
 mod responder;
 mod schedule;
+mod transfer;
 
 pub use deadline::Deadline;
 pub use message::{Direct, Hello, QueryId, Request};
 pub use outcome::{Answer, Outcome, Reply};
 pub use query::{InvalidQuery, Query, check_name};
+pub use transfer::{Delivery, Outgoing, Transfer};
 
 use asker::Asker;
-use bruit_kit::Backoff;
 use bruit_proto::{Context, Duration, Origin, PeerId, Protocol, Reader, Record, Wire};
 use responder::Responder;
 
@@ -56,9 +57,6 @@ pub const MAX_TIMEOUT: Duration = Duration::from_secs(3_600);
 pub const ANSWER_GRACE: Duration = Duration::from_secs(1);
 /// The maximum number of queries that a node asks at a time. Their payloads take up to 32 MB.
 pub const MAX_QUERIES: usize = 1_024;
-
-/// The delay before a request or an answer is sent again.
-const RETRY_DELAY: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_secs(1));
 
 /// The query protocol of one node.
 #[derive(Debug)]
@@ -91,55 +89,6 @@ pub enum Event {
     Reply(QueryId, Reply),
     /// All members of a query of this node have an outcome.
     Finished(QueryId),
-}
-
-/// A direct message to [`PORT`].
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Outgoing {
-    /// Identifies the message in [`Queries::on_sent`].
-    pub transfer: Transfer,
-    /// The receiver, which may be the local node.
-    pub to: PeerId,
-    /// The payload, for the receiver's [`Queries::on_direct_message`].
-    pub payload: Vec<u8>,
-    /// How long to wait for the acknowledgement.
-    pub timeout: Duration,
-}
-
-impl Outgoing {
-    /// Both messages are idempotent, so early attempts are abandoned before TCP would retransmit a lost SYN, after a second.
-    /// Later ones get more time, for slow links.
-    const TIMEOUT: Backoff = Backoff::new(Duration::from_millis(400), Duration::from_secs(5));
-    const ATTEMPTS_PER_TIMEOUT: u32 = 4;
-    /// The transmission time of a byte at 256 kbit/s.
-    const TIME_PER_BYTE: Duration = Duration::from_micros(32);
-
-    fn new(transfer: Transfer, to: PeerId, message: &Direct, earlier_attempts: u32) -> Outgoing {
-        let mut payload = Vec::new();
-        message.encode(&mut payload);
-        let timeout = Outgoing::TIMEOUT.delay(earlier_attempts / Outgoing::ATTEMPTS_PER_TIMEOUT);
-        Outgoing { transfer, to, timeout: timeout + Outgoing::TIME_PER_BYTE * payload.len() as u32, payload }
-    }
-}
-
-/// The purpose of an [`Outgoing`] message.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Transfer {
-    /// The request to a member, for this node's query with this [`ltime`](QueryId::ltime).
-    Request(PeerId, u64),
-    /// This node's answer to a query.
-    Answer(QueryId),
-}
-
-/// The result of sending an [`Outgoing`] message.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Delivery {
-    /// The receiver accepted it.
-    Accepted,
-    /// The receiver refused it.
-    Refused,
-    /// It may or may not have arrived.
-    Unknown,
 }
 
 /// A query that has started.
@@ -238,8 +187,8 @@ impl Queries {
         let mut input = Reader::new(payload);
         match Direct::decode(&mut input).ok().filter(|_| input.is_empty()) {
             Some(Direct::Request { session, .. }) if session != self.session => self.counters.expired += 1,
-            Some(Direct::Request { request, .. }) if request.id.asker == from => {
-                return self.responder.on_request(cx, &mut self.counters, request);
+            Some(Direct::Request { request, round_trip_ms, .. }) if request.id.asker == from => {
+                return self.responder.on_request(cx, &mut self.counters, request, round_trip_ms);
             }
             Some(Direct::Answer { id, outcome }) => return self.asker.on_answer(cx, &mut self.counters, from, id, outcome),
             _ => self.counters.malformed += 1,

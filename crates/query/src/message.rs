@@ -115,6 +115,8 @@ pub enum Direct {
     Request {
         /// The session of that process.
         session: u64,
+        /// The round-trip time that the asker has measured, for the timeout of the answer.
+        round_trip_ms: u16,
         /// The request.
         request: Request,
     },
@@ -130,10 +132,11 @@ pub enum Direct {
 impl Wire for Direct {
     fn encode(&self, out: &mut Vec<u8>) {
         match self {
-            Direct::Request { session, request } => {
+            Direct::Request { session, round_trip_ms, request } => {
                 out.push(REQUEST);
                 request.id.encode(out);
                 out.extend(session.to_be_bytes());
+                out.extend(round_trip_ms.to_be_bytes());
                 put_varint(out, request.deadline.monotonic.0);
                 put_varint(out, request.deadline.wall.0);
                 put_bytes(out, request.from.as_bytes());
@@ -157,7 +160,13 @@ impl Wire for Direct {
     fn decode(input: &mut Reader<'_>) -> Result<Direct, Malformed> {
         let (kind, id) = (input.u8()?, QueryId::decode(input)?);
         let outcome = match kind {
-            REQUEST => return Ok(Direct::Request { session: input.u64()?, request: decode_request(id, input)? }),
+            REQUEST => {
+                return Ok(Direct::Request {
+                    session: input.u64()?,
+                    round_trip_ms: input.u16()?,
+                    request: decode_request(id, input)?,
+                });
+            }
             ANSWER => decode_answer(input)?.into(),
             NO_HANDLER => Outcome::NoHandler,
             BUSY => Outcome::Busy,

@@ -1,9 +1,8 @@
 //! The answering side: accepts each request at most once, and delivers its answer.
 
 use crate::schedule::Schedule;
-use crate::{
-    Counters, Delivery, Direct, Event, MAX_TIMEOUT, Outcome, Outgoing, Queries, QueryId, RETRY_DELAY, Request, Timer, Transfer,
-};
+use crate::transfer::retry_delay;
+use crate::{Counters, Delivery, Direct, Event, MAX_TIMEOUT, Outcome, Outgoing, Queries, QueryId, Request, Timer, Transfer};
 use bruit_proto::{Context, Duration, Time, mutant};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -33,6 +32,7 @@ struct Pending {
     /// `None` while the handler runs.
     answer: Option<Direct>,
     attempts: u32,
+    round_trip_ms: u16,
 }
 
 impl Responder {
@@ -41,7 +41,13 @@ impl Responder {
     }
 
     /// Returns whether the request is accepted, now or earlier.
-    pub(crate) fn on_request(&mut self, cx: &mut Context<'_, Queries>, counters: &mut Counters, request: Request) -> bool {
+    pub(crate) fn on_request(
+        &mut self,
+        cx: &mut Context<'_, Queries>,
+        counters: &mut Counters,
+        request: Request,
+        round_trip_ms: u16,
+    ) -> bool {
         while self.remembered.first().is_some_and(|(deadline, _)| *deadline <= cx.now) {
             self.remembered.pop_first();
         }
@@ -60,7 +66,7 @@ impl Responder {
         } else {
             counters.received += 1;
             self.remembered.insert((deadline, id));
-            self.pending.insert(id, Pending { expires: deadline + RETENTION, answer: None, attempts: 0 });
+            self.pending.insert(id, Pending { expires: deadline + RETENTION, answer: None, attempts: 0, round_trip_ms });
             self.schedule.set(id, deadline + RETENTION);
             cx.notify(Event::Request(request));
             self.advance(cx, counters);
@@ -82,7 +88,7 @@ impl Responder {
         match (self.pending.get(&id), delivery) {
             (None, _) => {}
             (Some(pending), Delivery::Unknown) => {
-                self.schedule.set(id, pending.expires.min(cx.now + RETRY_DELAY.delay(pending.attempts)));
+                self.schedule.set(id, pending.expires.min(cx.now + retry_delay(pending.attempts)));
             }
             (Some(pending), Delivery::Accepted | Delivery::Refused) => {
                 // A repeated answer is also refused if an earlier attempt has arrived.
@@ -112,8 +118,8 @@ impl Responder {
         while self.in_flight < MAX_IN_FLIGHT
             && let Some(id) = self.queue.pop_front()
         {
-            let Some(Pending { answer: Some(answer), attempts, .. }) = self.pending.get_mut(&id) else { continue };
-            cx.notify(Event::Send(Outgoing::new(Transfer::Answer(id), id.asker, answer, *attempts)));
+            let Some(Pending { answer: Some(answer), attempts, round_trip_ms, .. }) = self.pending.get_mut(&id) else { continue };
+            cx.notify(Event::Send(Outgoing::new(Transfer::Answer(id), id.asker, answer, *attempts, *round_trip_ms)));
             counters.retries += u64::from(*attempts > 0);
             *attempts += 1;
             self.in_flight += 1;

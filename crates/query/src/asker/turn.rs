@@ -1,6 +1,7 @@
 //! The progress of one query on one member.
 
-use crate::{ANSWER_GRACE, Deadline, Delivery, Hello, Outcome, RETRY_DELAY};
+use crate::transfer::retry_delay;
+use crate::{ANSWER_GRACE, Deadline, Delivery, Hello, Outcome};
 use bruit_kit::Backoff;
 use bruit_proto::{Duration, Time, Wall, mutant};
 
@@ -42,10 +43,14 @@ pub(super) struct Turn {
     pub(super) stage: Stage,
     /// The number of requests sent.
     pub(super) attempts: u32,
+    /// The shortest time from the first probe of an attempt to the hello. Lost probes make it too long, which is the safe side.
+    pub(super) round_trip_ms: u16,
     /// The member's session, and the deadline on its clocks. They are fixed once the query may have run.
     target: Option<(u64, Deadline)>,
     deadline: Deadline,
+    /// The number of probes in this attempt, and the time of the first.
     probes: u32,
+    first_probe: Time,
     refusals: u32,
     is_cancelled: bool,
 }
@@ -53,7 +58,19 @@ pub(super) struct Turn {
 impl Turn {
     pub(super) fn new(name: String, now: Time, wall: Wall, timeout: Duration) -> Turn {
         let (stage, deadline) = (Stage::Probing, Deadline::after(now, wall, timeout));
-        Turn { name, started: now, stage, attempts: 0, target: None, deadline, probes: 0, refusals: 0, is_cancelled: false }
+        Turn {
+            name,
+            started: now,
+            stage,
+            attempts: 0,
+            target: None,
+            deadline,
+            round_trip_ms: u16::MAX,
+            probes: 0,
+            first_probe: now,
+            refusals: 0,
+            is_cancelled: false,
+        }
     }
 
     pub(super) fn may_have_run(&self) -> bool {
@@ -68,6 +85,9 @@ impl Turn {
             return self.stop_sending(Outcome::Silent);
         }
         let due = self.deadline.monotonic.min(now + PROBE_DELAY.delay(self.probes));
+        if self.probes == 0 {
+            self.first_probe = now;
+        }
         self.probes += 1;
         if is_live { Step::Probe(due) } else { Step::Wait(due) }
     }
@@ -80,6 +100,8 @@ impl Turn {
         } else if has_restarted {
             return self.stop_sending(Outcome::Silent);
         }
+        let round_trip_ms = u16::try_from(now.since(self.first_probe).as_millis()).unwrap_or(u16::MAX);
+        self.round_trip_ms = self.round_trip_ms.min(round_trip_ms);
         (self.stage, self.probes) = (Stage::Queued, 0);
         Step::Queue(self.deadline.monotonic)
     }
@@ -100,7 +122,7 @@ impl Turn {
             return self.stop_sending(Outcome::Busy);
         }
         self.stage = Stage::Probing;
-        Step::Wait(self.deadline.monotonic.min(now + RETRY_DELAY.delay(self.attempts)))
+        Step::Wait(self.deadline.monotonic.min(now + retry_delay(self.attempts)))
     }
 
     pub(super) fn cancel(&mut self) -> Step {

@@ -24,6 +24,7 @@ fn request(ltime: u64, session: u64, deadline: Deadline, (from, name, payload): 
     let mut out = [&[1][..], &record(2).id().0.to_be_bytes(), &9u64.to_be_bytes()].concat();
     put_varint(&mut out, ltime);
     out.extend(session.to_be_bytes());
+    out.extend(3u16.to_be_bytes());
     put_varint(&mut out, deadline.monotonic.0);
     put_varint(&mut out, deadline.wall.0);
     [from.as_bytes(), name.as_bytes(), payload].iter().for_each(|bytes| put_bytes(&mut out, bytes));

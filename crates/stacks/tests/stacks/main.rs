@@ -10,6 +10,7 @@ mod join_traffic;
 mod kv_traffic;
 mod partial_aggregation;
 mod partial_membership;
+mod queries;
 mod shared_keys;
 mod state;
 mod wide_area;
