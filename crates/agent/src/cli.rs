@@ -2,6 +2,7 @@
 
 mod aggregate;
 mod bench;
+mod handle;
 mod help;
 mod kv;
 mod lab;
@@ -25,6 +26,7 @@ pub(crate) use bench::{
     NetworkOptions, OverlayBenchOptions, RequestsOptions, RingBenchOptions, ScaleOptions, SerfOptions, StackOptions,
     StateDetector, StateOptions,
 };
+pub(crate) use handle::{EventFilter, HandleOptions, MAX_QUEUE, MemberEvent};
 pub(crate) use kv::{AckOptions, KvCommand, WriteOptions};
 pub(crate) use lab::{
     ArticleOptions, CheckOptions, CompareOptions, Compared, Detector, DetectorOptions, Lab, LabRun, PaperOptions, Papers,
@@ -33,7 +35,7 @@ pub(crate) use lab::{
 pub(crate) use members::MemberFilter;
 pub(crate) use query::QueryCommand;
 pub(crate) use ring::RingCommand;
-pub(crate) use wait::WaitOptions;
+pub(crate) use wait::{WaitOptions, positive_duration};
 pub(crate) use watch::{WatchCommand, WatchOptions};
 
 /// Gossip-based cluster membership, failure detection, events and replicated data.
@@ -143,6 +145,7 @@ pub(crate) enum Command {
     /// Generate or list encryption keys.
     #[command(subcommand)]
     Keys(Keys),
+    Handle(HandleOptions),
     /// Run a demo cluster in one process.
     ///
     /// Starts real nodes on loopback and plays a series of scenes. On a terminal it shows a live table and serves a web page.
@@ -272,7 +275,11 @@ pub(crate) enum Client {
     /// Stream membership changes and events.
     ///
     /// Runs until interrupted. Exits 3 if the agent stops.
-    Monitor,
+    Monitor {
+        /// Save the position in this file, and resume from it at the next start, even if the agent has restarted.
+        #[arg(long, value_name = "FILE")]
+        cursor: Option<PathBuf>,
+    },
     /// Show the agent's health checks.
     ///
     /// Exits 1 if the agent is unhealthy.

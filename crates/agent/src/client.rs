@@ -1,10 +1,13 @@
 //! The commands that send requests to a running agent.
 
 mod aggregate;
+mod cursor;
 mod find;
+mod handle;
 mod http;
 mod kv;
 mod members;
+mod monitor;
 mod print;
 mod process;
 mod query;
@@ -14,8 +17,8 @@ mod wait;
 mod watch;
 
 use crate::cli::{
-    AggregateCommand, Client, EventCommand, EventOptions, Format, KvCommand, Output, QueryCommand, StateCommand, WaitOptions,
-    WatchCommand,
+    AggregateCommand, Client, EventCommand, EventOptions, Format, HandleOptions, KvCommand, Output, QueryCommand, StateCommand,
+    WaitOptions, WatchCommand,
 };
 use crate::output;
 use anyhow::{Context, Result};
@@ -35,6 +38,7 @@ use http::{Reply, Socket, decode};
 use serde::Serialize;
 use serde_json::Value;
 use std::io::{ErrorKind, Read, Write};
+use std::ops::ControlFlow;
 use std::process::ExitCode;
 
 /// The input limit, in bytes. It exceeds any agent's payload limit, so that the agent reports an oversized payload.
@@ -76,14 +80,14 @@ pub(crate) fn run(command: &Client, agent: Option<String>, format: Output) -> Re
     with_agent(agent, async |agent| {
         let socket = find::agent(agent).await?;
         match command {
-            Client::Monitor => monitor(socket, agent, format, &[]).await,
+            Client::Monitor { cursor } => monitor::run(socket, format, &[], cursor.as_deref()).await,
             Client::Aggregate(AggregateCommand::Watch { .. }) => {
                 follow(socket, &request.path, format, |summary| Ok(Some(print::aggregate_line(&decode(summary)?)))).await
             }
             Client::State(StateCommand::Reset { namespace, .. }) => reset::run(socket, agent, namespace, format).await,
             Client::State(StateCommand::Watch) => {
                 let kinds = [ActivityKind::State, ActivityKind::StateRemoved, ActivityKind::Lagged];
-                monitor(socket, agent, format, &kinds).await
+                monitor::run(socket, format, &kinds, None).await
             }
             Client::State(StateCommand::Rm { keys }) if keys.len() > 1 => remove(agent, keys, format).await,
             Client::State(StateCommand::Set { .. } | StateCommand::Rm { .. }) => {
@@ -95,6 +99,11 @@ pub(crate) fn run(command: &Client, agent: Option<String>, format: Output) -> Re
             _ => print_reply(command, socket.request(&request).await?, format),
         }
     })
+}
+
+/// Runs `bruit handle`.
+pub(crate) fn handle(options: &HandleOptions, agent: Option<String>, format: Format) -> Result<ExitCode> {
+    with_agent(agent, async |agent| handle::run(options, agent, format).await)
 }
 
 /// Runs a `bruit kv` command.
@@ -169,7 +178,7 @@ fn request(command: &Client) -> Result<Result<Request, Failure>> {
         Client::Why { node } => get(&format!("/v1/members/{}/why", http::escape(node))),
         Client::Info => get("/v1/info"),
         Client::Health => get(HEALTH_PATH),
-        Client::Monitor => get("/v1/stream"),
+        Client::Monitor { .. } => get("/v1/stream"),
         Client::Ping { name } => Request::new("POST", format!("/v1/members/{}/ping", http::escape(name))),
         Client::Reachability => Request::new("POST", "/v1/reachability"),
         Client::Reload => Request::new("POST", "/v1/reload"),
@@ -313,34 +322,9 @@ fn error_response(reply: &Reply) -> Failure {
     Failure::new(code, detail + hint)
 }
 
-/// Prints events of the given kinds, or all if `kinds` is empty, until the agent stops or standard output is closed.
-async fn monitor(socket: Socket, agent: Option<&str>, format: Output, kinds: &[ActivityKind]) -> Result<ExitCode, Failure> {
-    let text = |event: &Value| {
-        let activity = activity(event);
-        Ok((kinds.is_empty() || kinds.contains(&activity.kind)).then(|| print::stream_line(&activity)))
-    };
-    let mut events = socket.stream("/v1/stream", None).await?;
-    let mut resumed_after: Option<String> = None;
-    loop {
-        // The agent closes a connection whose reader stalls. The next one resumes there, and reports a gap as `lagged`.
-        let broken = match print_stream(&mut events, format, text).await {
-            Err(failure) if failure.code == Failure::UNREACHABLE => failure,
-            outcome => return outcome,
-        };
-        let Some(id) = events.last_id.take().filter(|id| Some(id) != resumed_after.as_ref()) else { return Err(broken) };
-        let Some(resumed) = resume(agent, &id).await else { return Err(broken) };
-        (events, resumed_after) = (resumed, Some(id));
-    }
-}
-
 /// Decodes an event of `/v1/stream`. A kind from a newer agent may use a field for another type, so only its name is kept then.
 fn activity(event: &Value) -> Activity {
     decode(event).unwrap_or_else(|_| Activity::new(ActivityKind::Other(event["kind"].as_str().unwrap_or_default().into())))
-}
-
-/// Reopens the event stream after an id. Returns `None` if the agent has stopped.
-async fn resume(agent: Option<&str>, id: &str) -> Option<http::EventStream> {
-    find::agent(agent).await.ok()?.stream("/v1/stream", Some(id)).await.ok()
 }
 
 /// Prints the event stream at `path`. `text` formats an event for text output, or returns `None` to skip it.
@@ -350,25 +334,25 @@ async fn follow(
     format: Output,
     text: impl Fn(&Value) -> Result<Option<String>, Failure>,
 ) -> Result<ExitCode, Failure> {
-    print_stream(&mut socket.stream(path, None).await?, format, text).await
-}
-
-async fn print_stream(
-    events: &mut http::EventStream,
-    format: Output,
-    text: impl Fn(&Value) -> Result<Option<String>, Failure>,
-) -> Result<ExitCode, Failure> {
+    let mut events = socket.stream(path, None).await?;
     while let Some(event) = events.next().await? {
         let Some(line) = text(&event)? else { continue };
         let line = if format == Output::Text { line } else { event.to_string() };
-        let mut out = std::io::stdout().lock();
-        match writeln!(out, "{line}").and_then(|()| out.flush()) {
-            Err(e) if e.kind() == ErrorKind::BrokenPipe => return Ok(ExitCode::SUCCESS),
-            Err(e) => return Err(Failure::new(Failure::FAILED, format!("cannot write to standard output: {e}"))),
-            Ok(()) => {}
+        if write_line(&line)?.is_break() {
+            return Ok(ExitCode::SUCCESS);
         }
     }
     Err(Failure::new(Failure::UNREACHABLE, AGENT_STOPPED))
+}
+
+/// Prints a line of a stream. Breaks if the reader has closed standard output.
+fn write_line(line: &str) -> Result<ControlFlow<()>, Failure> {
+    let mut out = std::io::stdout().lock();
+    match writeln!(out, "{line}").and_then(|()| out.flush()) {
+        Err(e) if e.kind() == ErrorKind::BrokenPipe => Ok(ControlFlow::Break(())),
+        Err(e) => Err(Failure::new(Failure::FAILED, format!("cannot write to standard output: {e}"))),
+        Ok(()) => Ok(ControlFlow::Continue(())),
+    }
 }
 
 #[cfg(test)]

@@ -39,6 +39,7 @@ pub fn run() -> ExitCode {
         Command::Keys(Keys::Generate { out }) => keys::generate(out.as_deref(), lines),
         Command::Keys(Keys::Ls { file: Some(file) }) => keys::list(&file, lines),
         Command::Keys(Keys::Ls { file: None }) => client::run(&Client::Keys, cli.agent, cli.output),
+        Command::Handle(options) => client::handle(&options, cli.agent, lines),
         Command::Decode(options) => decode::run(&options, lines),
         Command::Demo(options) => demo::run(&options, lines),
         Command::Bench(command) => bench::run(command, lines),

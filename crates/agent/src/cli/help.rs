@@ -7,7 +7,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Agent commands", &["agent", "wait", "info", "health", "reload", "log", "config", "keys"]),
     ("Membership commands", &["members", "peers", "join", "leave", "force-leave", "tags"]),
     ("Data commands", &["kv", "state", "event", "agg", "ring"]),
-    ("Automation commands", &["watch", "query"]),
+    ("Automation commands", &["watch", "handle", "query"]),
     ("Troubleshooting commands", &["monitor", "why", "ping", "reachability", "history", "decode"]),
     ("Simulation and benchmark commands", &["demo", "lab", "bench"]),
     ("Other commands", &["version", "completion", "man", "help"]),

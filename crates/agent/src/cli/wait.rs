@@ -71,7 +71,7 @@ fn kv_key(text: &str) -> Result<String, String> {
 }
 
 /// Rejects zero, which would expire immediately.
-pub(super) fn positive_duration(text: &str) -> Result<Duration, String> {
+pub(crate) fn positive_duration(text: &str) -> Result<Duration, String> {
     let duration = humantime::parse_duration(text).map_err(|error| error.to_string())?;
     if duration.is_zero() { Err("the timeout must be greater than zero".into()) } else { Ok(duration) }
 }

@@ -21,7 +21,7 @@ pub(super) const LIVENESS_TIMEOUT: Duration = Duration::from_millis(2500);
 /// The timeout of a request. It exceeds all of the agent's own timeouts.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(65);
 /// The read timeout of an event stream. An idle stream has a keep-alive comment every 15 s, so this allows for two late ones.
-const STREAM_READ_TIMEOUT: Duration = Duration::from_secs(40);
+pub(super) const STREAM_READ_TIMEOUT: Duration = Duration::from_secs(40);
 /// The maximum size of a response, in bytes: enough for 100,000 members of 600 bytes each.
 const MAX_RESPONSE_BYTES: usize = 64 << 20;
 /// The maximum size of a stream event, in bytes: a 1 MiB value whose bytes JSON may escape as six each, plus metadata.
@@ -84,6 +84,11 @@ pub(super) fn decode<T: DeserializeOwned>(body: &Value) -> Result<T, Failure> {
 impl Socket {
     pub(super) fn new(endpoint: &str, host: &str, stream: impl Io + 'static) -> Socket {
         Socket { endpoint: endpoint.into(), host: host.into(), stream: Box::new(stream) }
+    }
+
+    /// Returns the agent's socket path or address, in a form that `--agent` accepts.
+    pub(super) fn endpoint(&self) -> &str {
+        &self.endpoint
     }
 
     pub(super) async fn request(self, request: &Request) -> Result<Reply, Failure> {
@@ -180,17 +185,25 @@ pub(super) struct EventStream {
 impl EventStream {
     /// Returns the next event's data, or `None` when the agent has closed the stream.
     pub(super) async fn next(&mut self) -> Result<Option<Value>, Failure> {
+        while let Some(message) = self.next_message().await? {
+            if message.is_some() {
+                return Ok(message);
+            }
+        }
+        Ok(None)
+    }
+
+    /// Like [`next`](EventStream::next), but also returns the messages without data: keep-alives and bare ids. Cancel safe.
+    pub(super) async fn next_message(&mut self) -> Result<Option<Option<Value>>, Failure> {
         loop {
             // Scanned bytes are skipped, except for the last one, which may be the first half of a terminator.
-            while let Some(end) = self.buffer[self.scanned..].windows(2).position(|w| w == b"\n\n") {
+            if let Some(end) = self.buffer[self.scanned..].windows(2).position(|w| w == b"\n\n") {
                 let event: Vec<u8> = self.buffer.drain(..self.scanned + end + 2).collect();
                 self.scanned = 0;
                 if let Some(id) = field(&event, "id:") {
                     self.last_id = Some(id.to_owned());
                 }
-                if let Some(data) = data(&event) {
-                    return Ok(Some(data));
-                }
+                return Ok(Some(data(&event)));
             }
             self.scanned = self.buffer.len().saturating_sub(1);
             if self.buffer.len() > MAX_EVENT_BYTES {

@@ -55,7 +55,7 @@ pub(super) fn text(command: &Client, body: &Value) -> Result<(), Failure> {
         Client::State(command) => state::text(command, body)?,
         Client::Aggregate(command) => aggregate::text(command, body)?,
         Client::Ring(command) => ring::text(command, body)?,
-        Client::Monitor => println!("{}", stream_line(&decode(body)?)),
+        Client::Monitor { .. } => println!("{}", stream_line(&decode(body)?)),
     }
     Ok(())
 }

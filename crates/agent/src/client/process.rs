@@ -85,7 +85,9 @@ impl Invocation<'_> {
 
     fn spawn(&self) -> io::Result<(Child, Option<Capture>)> {
         let mut command = Command::new(&self.command[0]);
-        command.args(&self.command[1..]).envs(self.environment.iter().cloned()).env_remove("BRUIT_KEY_FILE");
+        command.args(&self.command[1..]).envs(self.environment.iter().cloned());
+        // Both lead to the agent's key.
+        command.env_remove("BRUIT_KEY_FILE").env_remove("BRUIT_CONFIG");
         command.stdin(Stdio::piped()).process_group(0);
         let Some(limit) = self.capture else { return Ok((command.spawn()?, None)) };
         // One pipe for both streams preserves their order.
@@ -172,6 +174,14 @@ impl Capture {
 impl Outcome {
     pub(super) fn is_success(&self) -> bool {
         matches!(self, Outcome::Exited(status) if status.success())
+    }
+
+    /// Returns the exit code, or else the reason that there is none.
+    pub(super) fn code_or_error(&self) -> (Option<i32>, Option<String>) {
+        match self {
+            Outcome::Exited(status) if status.code().is_some() => (status.code(), None),
+            _ => (None, Some(format!("the command {self}"))),
+        }
     }
 }
 

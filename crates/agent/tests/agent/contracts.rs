@@ -13,6 +13,7 @@ use std::sync::LazyLock;
 const EXAMPLES: &[(&str, &str)] = &[
     ("agent", "--bind 127.0.0.1:0"),
     ("wait", "--key key"),
+    ("handle", "member-join -- echo joined"),
     ("join", "PEER"),
     ("force-leave", "b --force"),
     ("event", "deploy"),
@@ -56,7 +57,7 @@ const EXAMPLES: &[(&str, &str)] = &[
     ("lab serve", "--http 127.0.0.1:0"),
 ];
 /// Commands that run until they are interrupted.
-const ENDLESS: &[&str] = &["monitor", "state watch", "agg watch", "kv watch", "demo", "lab serve"];
+const ENDLESS: &[&str] = &["handle", "monitor", "state watch", "agg watch", "kv watch", "demo", "lab serve"];
 /// Commands whose output is not checked here. An agent and a watch print nothing, `kv merge` needs two databases, `leave`
 /// comes last, and the others take seconds even at their smallest.
 const NOT_RUN: &[&str] = &[
@@ -185,7 +186,7 @@ impl Fixture {
         self.machine.until(&["members", "--agent", "a"], |all| count_alive(all) == 2);
         for leaf in first.into_iter().chain(last).chain(COMMANDS.iter().filter(|leaf| leaf.name == "leave")) {
             self.populate();
-            let mut command = self.command(&format!("{} {} -o {format}", leaf.name, leaf.example()));
+            let mut command = self.command(&format!("-o {format} {} {}", leaf.name, leaf.example()));
             let mut child = command.stdout(File::create(&stdout).unwrap()).stderr(Stdio::piped()).spawn().unwrap();
             let printed = || if stdout.is_file() { fs::read(&stdout).unwrap() } else { Vec::new() };
             if ENDLESS.contains(&leaf.name.as_str()) {
@@ -232,7 +233,12 @@ fn every_unusable_file_exits_78() {
     // Nothing can be read or created below a regular file.
     let (fixture, path) = (Fixture::new(), "cluster.key/file.csv");
     let _agent = fixture.machine.start("a", &[]);
-    let mut lines: Vec<String> = COMMANDS.iter().flat_map(|leaf| leaf.with_path(path)).collect();
+    // The flags of `handle` exclude each other, and precede its command.
+    let commands = COMMANDS.iter().filter(|leaf| leaf.name != "handle");
+    let mut lines: Vec<String> = commands.flat_map(|leaf| leaf.with_path(path)).collect();
+    fs::write(fixture.machine.path("handlers.toml"), "handlers.a = { filter = 'user', command = ['true'] }").unwrap();
+    let handle = ["--file PATH", "--file handlers.toml --cursor-dir PATH", "user --cursor PATH -- true"];
+    lines.extend(handle.map(|arguments| format!("handle {}", arguments.replace("PATH", path))));
     assert!(lines.len() >= 20, "{lines:#?}");
     lines.push(format!("kv put key @{path}"));
     for line in lines {

@@ -17,6 +17,7 @@ mod encryption;
 mod events;
 mod forward;
 mod forward_http;
+mod handle;
 mod house;
 mod http;
 mod kubernetes;

@@ -151,6 +151,7 @@ pages! {
     agent "docs/agent.md" 3
     settings "docs/settings.md" 4
     events "docs/events.md" 5
+    handlers "docs/handlers.md" 21
     endpoint_state "docs/endpoint-state.md" 6
     aggregates "docs/aggregates.md" 10
     database "docs/database.md" 11

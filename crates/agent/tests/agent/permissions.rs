@@ -10,7 +10,7 @@ use std::process::Command;
 const NOBODY: &str = "65534";
 
 /// Copies the binary to where other users can execute it. The build directory may be inaccessible to them.
-fn copy_binary(machine: &Machine) -> PathBuf {
+pub(crate) fn copy_binary(machine: &Machine) -> PathBuf {
     let bruit = machine.0.join("bruit-copy");
     // If this process wrote the file, a child of another test could inherit the open descriptor and execution would fail.
     run(Command::new("cp").arg(env!("CARGO_BIN_EXE_bruit")).arg(&bruit)).expect("copied");

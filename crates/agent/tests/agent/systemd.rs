@@ -71,6 +71,7 @@ fn the_unit_never_reaches_the_start_limit_and_may_list_interfaces() {
 }
 
 const UNIT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../contrib/systemd/bruit.service");
+pub(crate) const HANDLER_UNIT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../contrib/systemd/bruit-handle@.service");
 
 /// Only its owner can read the key file, and that is never the unit's user, so systemd passes a copy as a credential.
 #[test]
@@ -95,18 +96,20 @@ fn unit_passes_key_as_credential() {
 }
 
 #[test]
-fn unit_passes_systemd_analyze() {
+fn units_pass_systemd_analyze() {
     if let Err(why) = have(&[("systemd", "systemd-analyze")]) {
         return skipped("systemd-analyze verify", &why);
     }
     let machine = Machine::new();
-    let text = std::fs::read_to_string(UNIT).expect("the unit");
-    // Point the unit at the binary under test, because systemd-analyze checks that the program exists.
-    let patched = text.replace("/usr/bin/bruit", env!("CARGO_BIN_EXE_bruit"));
-    assert_ne!(text, patched);
-    let path = machine.0.join("bruit.service");
-    std::fs::write(&path, patched).expect("a file");
-    let out = Command::new("systemd-analyze").args(["verify", "--man=no"]).arg(&path).output().expect("the command runs");
+    let paths = [(UNIT, "bruit.service"), (HANDLER_UNIT, "bruit-handle@deploy.service")].map(|(unit, name)| {
+        let text = std::fs::read_to_string(unit).expect("the unit");
+        // Point the unit at the binary under test, because systemd-analyze checks that the program exists.
+        let patched = text.replace("/usr/bin/bruit", env!("CARGO_BIN_EXE_bruit"));
+        assert_ne!(text, patched);
+        std::fs::write(machine.0.join(name), patched).expect("a file");
+        machine.0.join(name)
+    });
+    let out = Command::new("systemd-analyze").args(["verify", "--man=no"]).args(paths).output().expect("the command runs");
     let stderr = String::from_utf8_lossy(&out.stderr);
     let relevant: Vec<&str> = stderr.lines().filter(|line| line.contains("bruit")).collect();
     assert!(out.status.success() && relevant.is_empty(), "{stderr}");

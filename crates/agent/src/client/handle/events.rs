@@ -1,0 +1,210 @@
+//! Reads the agent's event stream into a handler's queue.
+
+use super::agent::{Agent, RETRY_INTERVAL, is_transient, retry};
+use super::config::Handler;
+use super::members::{Entry, Snapshot};
+use super::worker::{Job, Record};
+use crate::client::http::{EventStream, STREAM_READ_TIMEOUT};
+use crate::client::{AGENT_STOPPED, Failure, HEALTH_PATH, Request, activity};
+use bruit_api::activity::{Activity, ActivityKind as Kind};
+use bruit_api::health::Health;
+use bruit_api::membership::{Member, MemberCounts};
+use bruit_api::process::{Info, Phase, Profile};
+use bruit_api::tags::Tags;
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+use tokio::sync::{mpsc, watch};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
+
+/// How often a handler of member events looks for the changes that the stream does not show.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a restarted agent may take to meet its cluster. If it has no seeds and no data directory, it has to wait for a member
+/// whose seed it is, and members contact a seed once a minute.
+const REJOIN_TIMEOUT: Duration = Duration::from_secs(120);
+
+pub(super) struct Reader {
+    handler: Arc<Handler>,
+    agent: Arc<Agent>,
+    queue: mpsc::Sender<Job>,
+    /// The id of the last record that was queued or passed over.
+    position: watch::Sender<Option<String>>,
+    /// The member counts and the agent's tags at the last snapshot. `None` if another snapshot is needed in any case.
+    last_summary: Option<(MemberCounts, Tags)>,
+    /// A snapshot and a later id of the stream. It is queued behind the records up to that id, which could otherwise undo it.
+    pending: Option<(Snapshot, String)>,
+    /// The snapshot in the queue. There is at most one, because it may be large.
+    queued: Weak<Snapshot>,
+}
+
+impl Reader {
+    pub(super) fn new(
+        handler: Arc<Handler>,
+        agent: Arc<Agent>,
+        queue: mpsc::Sender<Job>,
+        position: watch::Sender<Option<String>>,
+    ) -> Reader {
+        Reader { handler, agent, queue, position, last_summary: None, pending: None, queued: Weak::new() }
+    }
+
+    /// Opens the stream at the position, which is set to the present if there is none. Waits while the agent is down.
+    pub(super) async fn connect(&self) -> Result<EventStream, Failure> {
+        let attempt = || async move {
+            self.agent.check().await?;
+            let after = self.position.borrow().clone();
+            if after.is_some() {
+                return self.agent.socket().await?.stream("/v1/stream", after.as_deref()).await;
+            }
+            let (stream, id) = self.open_at_end().await?;
+            self.position.send_replace(Some(id));
+            Ok(stream)
+        };
+        retry(attempt, is_transient, |problem| self.handler.log(format_args!("waiting for the agent: {problem}"))).await
+    }
+
+    /// Opens a stream of future records, and returns it with the id of the newest record.
+    async fn open_at_end(&self) -> Result<(EventStream, String), Failure> {
+        let mut stream = self.agent.socket().await?.stream("/v1/stream", None).await?;
+        stream.next_message().await?;
+        let id = stream.last_id.clone().ok_or_else(stopped)?;
+        Ok((stream, id))
+    }
+
+    pub(super) async fn run(mut self, mut stream: EventStream) -> Result<Infallible, Failure> {
+        loop {
+            let Err(failure) = self.follow(stream).await;
+            if !is_transient(&failure) {
+                return Err(failure);
+            }
+            (self.last_summary, self.pending) = (None, None);
+            sleep(RETRY_INTERVAL).await;
+            stream = self.connect().await?;
+        }
+    }
+
+    async fn follow(&mut self, mut stream: EventStream) -> Result<Infallible, Failure> {
+        let (mut poll, mut last_message) = (interval(POLL_INTERVAL), Instant::now());
+        poll.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            tokio::select! {
+                message = stream.next_message() => {
+                    let event = message?.ok_or_else(stopped)?;
+                    last_message = Instant::now();
+                    if let Some(id) = stream.last_id.take() {
+                        if let Some(event) = event {
+                            self.on_record(&id, activity(&event));
+                        }
+                        self.position.send_replace(Some(id));
+                    }
+                }
+                _ = poll.tick(), if self.handler.tracks_members() => {
+                    // A stopping agent refuses requests while the stream still holds its last events.
+                    if let Err(failure) = self.poll_members().await
+                        && (!is_transient(&failure) || last_message.elapsed() > STREAM_READ_TIMEOUT)
+                    {
+                        return Err(failure);
+                    }
+                    poll.reset();
+                }
+            }
+            self.queue_snapshot();
+        }
+    }
+
+    fn on_record(&mut self, id: &str, activity: Activity) {
+        let received_ms = activity.at_ms.as_ref().and_then(serde_json::Number::as_f64).unwrap_or_default() as u64;
+        let (record, missed) = (Record { id: id.into(), received_ms }, activity.missed.unwrap_or_default());
+        match activity.kind {
+            Kind::Event if activity.name.as_ref().is_some_and(|name| self.handler.filter.users.contains(name)) => {
+                let name = activity.name.clone().unwrap_or_default();
+                if self.queue.try_send(Job::User(record, Box::new(activity))).is_err() {
+                    self.handler.log(format_args!("user:{name}: dropped, because the queue of {} is full", self.handler.queue));
+                }
+            }
+            Kind::Up | Kind::Dead | Kind::Left | Kind::Changed if self.handler.tracks_members() => {
+                if let Some(member) = activity.member {
+                    self.on_member(record, member);
+                }
+            }
+            Kind::Lagged if activity.restarted == Some(true) => {
+                self.handler.log("gap: the agent has restarted; any events that its previous run had not passed on are lost");
+            }
+            Kind::Lagged => {
+                self.last_summary = None;
+                self.handler.log(format_args!(
+                    "gap: {missed} records are no longer in the agent's buffer; any events among them are lost"
+                ));
+            }
+            Kind::Missed => self.handler.log(format_args!("gap: {missed} events never reached the agent")),
+            _ => {}
+        }
+    }
+
+    fn on_member(&mut self, record: Record, member: Member) {
+        let name = member.name.clone();
+        self.last_summary = None;
+        if let Some((snapshot, _)) = &mut self.pending {
+            snapshot.outdated.insert(name.clone());
+        }
+        if self.queue.try_send(Job::Member(record, member.into())).is_err() {
+            let capacity = self.handler.queue;
+            self.handler
+                .log(format_args!("change of {name}: dropped, because the queue of {capacity} is full; its net effect follows"));
+        }
+    }
+
+    /// Takes a snapshot if the member list may differ from the last one.
+    async fn poll_members(&mut self) -> Result<(), Failure> {
+        let info = self.agent.check().await?;
+        let is_settled = is_settled(&info);
+        let (has_peers, uptime) = (info.members.alive + info.members.suspect > 1, Duration::from_millis(info.uptime_ms));
+        let summary = Some((info.members, info.tags));
+        if summary == self.last_summary
+            || info.phase != Phase::Running
+            || self.pending.is_some()
+            || self.queued.strong_count() > 0
+        {
+            return Ok(());
+        }
+        let health: Health = self.agent.request(&Request::get(HEALTH_PATH)).await?;
+        let is_complete = (has_peers && health.synced == Some(true)) || uptime >= REJOIN_TIMEOUT;
+        let members: Vec<Member> = self.agent.request(&Request::get("/v1/members")).await?;
+        let (_, newest) = self.open_at_end().await?;
+        let members = members.into_iter().map(|member| (member.name.clone(), Entry::from(member))).collect();
+        self.pending = Some((Snapshot { members, outdated: BTreeSet::new(), is_settled, is_complete }, newest));
+        self.last_summary = summary.filter(|_| is_settled && is_complete);
+        Ok(())
+    }
+
+    /// Queues the pending snapshot once the stream has caught up with it.
+    fn queue_snapshot(&mut self) {
+        let has_caught_up = |id: &str| self.position.borrow().as_deref().and_then(|position| has_reached(position, id));
+        let Some((snapshot, _)) = self.pending.take_if(|(_, id)| has_caught_up(id) == Some(true)) else { return };
+        let snapshot = Arc::new(snapshot);
+        self.queued = Arc::downgrade(&snapshot);
+        if self.queue.try_send(Job::Snapshot(snapshot)).is_err() {
+            self.last_summary = None;
+        }
+    }
+}
+
+fn stopped() -> Failure {
+    Failure::new(Failure::UNREACHABLE, AGENT_STOPPED)
+}
+
+/// Returns whether the agent has had time to find the live members again: about twice what it takes to detect a failure.
+fn is_settled(info: &Info) -> bool {
+    let seconds = match info.profile {
+        Profile::Local => 5,
+        Profile::Wan => 30,
+        _ => 10,
+    };
+    Duration::from_millis(info.uptime_ms) >= Duration::from_secs(seconds)
+}
+
+/// Compares two ids of the form `session.number`.
+fn has_reached(position: &str, id: &str) -> Option<bool> {
+    let ((session, number), (target_session, target)) = (position.split_once('.')?, id.split_once('.')?);
+    Some(session == target_session && number.parse::<u64>().ok()? >= target.parse().ok()?)
+}

@@ -1,0 +1,67 @@
+//! `bruit monitor` and `bruit state watch`: print the agent's event stream.
+
+use super::cursor::{Cursor, Durability};
+use super::http::{EventStream, Socket};
+use super::{AGENT_STOPPED, Failure, Request, activity, find, print, write_line};
+use crate::cli::Output;
+use bruit_api::activity::ActivityKind;
+use bruit_api::process::Info;
+use std::path::Path;
+use std::process::ExitCode;
+
+/// Prints events of the given kinds, or all if `kinds` is empty, until the agent stops or standard output is closed.
+pub(super) async fn run(
+    socket: Socket,
+    format: Output,
+    kinds: &[ActivityKind],
+    cursor_path: Option<&Path>,
+) -> Result<ExitCode, Failure> {
+    let endpoint = socket.endpoint().to_owned();
+    let mut cursor = Cursor::open(cursor_path)?;
+    if cursor_path.is_some() {
+        let info: Info = find::agent(Some(&endpoint)).await?.request(&Request::get("/v1/info")).await?.decode()?;
+        cursor.bind(&info.name)?;
+    }
+    let mut events = socket.stream("/v1/stream", cursor.after.as_deref()).await?;
+    let mut resumed_after: Option<String> = None;
+    loop {
+        // The agent closes a connection whose reader stalls. The next one resumes there, and reports a gap as `lagged`.
+        let broken = match print_events(&mut events, format, kinds, &mut cursor).await {
+            Err(failure) if failure.code == Failure::UNREACHABLE => failure,
+            outcome => return outcome,
+        };
+        let Some(id) = events.last_id.take().filter(|id| Some(id) != resumed_after.as_ref()) else { return Err(broken) };
+        let Some(resumed) = resume(&endpoint, &id).await else { return Err(broken) };
+        (events, resumed_after) = (resumed, Some(id));
+    }
+}
+
+/// Reopens the event stream after an id. Returns `None` if the agent has stopped.
+async fn resume(endpoint: &str, id: &str) -> Option<EventStream> {
+    find::agent(Some(endpoint)).await.ok()?.stream("/v1/stream", Some(id)).await.ok()
+}
+
+/// The cursor is saved after each line, so that a line that could not be written is printed by the next run.
+async fn print_events(
+    events: &mut EventStream,
+    format: Output,
+    kinds: &[ActivityKind],
+    cursor: &mut Cursor<()>,
+) -> Result<ExitCode, Failure> {
+    while let Some(message) = events.next_message().await? {
+        if let Some(event) = message {
+            let activity = activity(&event);
+            if kinds.is_empty() || kinds.contains(&activity.kind) {
+                let line = if format == Output::Text { print::stream_line(&activity) } else { event.to_string() };
+                if write_line(&line)?.is_break() {
+                    return Ok(ExitCode::SUCCESS);
+                }
+            }
+        }
+        if events.last_id.is_some() {
+            cursor.after.clone_from(&events.last_id);
+            cursor.save(Durability::ProcessCrash).await?;
+        }
+    }
+    Err(Failure::new(Failure::UNREACHABLE, AGENT_STOPPED))
+}

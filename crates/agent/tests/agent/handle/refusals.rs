@@ -1,0 +1,86 @@
+//! The agents and the files with which `bruit handle` refuses to run.
+
+use super::{ECHO, Process, send};
+use crate::machine::{Machine, assert_exit, text};
+use std::fs;
+
+/// Listens on all interfaces, but advertises only loopback.
+const EXPOSED: [&str; 6] = ["--node", "a", "--bind", "0.0.0.0:0", "--advertise", "127.0.0.1"];
+
+#[track_caller]
+fn assert_refused(machine: &Machine, arguments: &[&str], code: i32, cause: &str) {
+    let out = machine.bruit(&[&["handle"], arguments].concat());
+    assert_exit(&out, code);
+    assert!(text(&out.stderr).contains(cause), "{}", text(&out.stderr));
+}
+
+#[test]
+fn plaintext_beyond_loopback_and_writable_http_need_the_flag() {
+    for (options, cause) in [
+        (&["--encrypt", "off"][..], "plaintext gossip on 0.0.0.0"),
+        (&["--key-file", "KEY", "--encrypt", "permissive"], "encrypt = \"permissive\""),
+        (&["--key-file", "KEY", "--http", "127.0.0.1:0"], "writes on --http 127.0.0.1"),
+    ] {
+        let machine = Machine::new();
+        let key = machine.key("key");
+        let options = options.iter().map(|option| if *option == "KEY" { key.as_str() } else { option });
+        let _a = machine.agent(&EXPOSED.into_iter().chain(options).collect::<Vec<_>>());
+        assert_refused(&machine, &["user", "--", "true"], 78, cause);
+        Process::handle(&machine, &["user", "--allow-unauthenticated"], &ECHO).stop();
+    }
+}
+
+#[test]
+fn agent_is_checked_again_after_a_restart() {
+    let machine = Machine::new();
+    // On other addresses than loopback, the API is read-only.
+    let a = machine.start("a", &["--http", "0.0.0.0:0"]);
+    let mut handler = Process::handle(&machine, &["user"], &ECHO);
+    drop(a);
+    let _a = machine.start("a", &["--http", "127.0.0.1:0"]);
+    assert_eq!(handler.exit_code(), Some(78), "{}", handler.log());
+}
+
+#[test]
+fn agent_is_checked_again_after_a_reload() {
+    let machine = Machine::new();
+    let (config, key) = (machine.path("bruit.toml"), machine.key("key"));
+    fs::write(&config, "encrypt = 'require'").unwrap();
+    let _a = machine.agent(&[&EXPOSED[..], &["--key-file", &key, "-c", &config]].concat());
+    let mut handler = Process::handle(&machine, &["user"], &ECHO);
+    fs::write(&config, "encrypt = 'permissive'").unwrap();
+    assert_exit(&machine.bruit(&["reload"]), 0);
+    send(&machine, "a", "deploy");
+    assert_eq!((handler.exit_code(), handler.output()), (Some(78), String::new()));
+}
+
+#[test]
+fn partial_membership_allows_only_user_events() {
+    let machine = Machine::new();
+    let _a = machine.start("a", &["--membership", "partial"]);
+    for filter in ["member-join", "query"] {
+        assert_refused(&machine, &[filter, "--", "true"], 7, "need full membership");
+    }
+    Process::handle(&machine, &["user"], &ECHO).stop();
+}
+
+#[test]
+fn mistakes_are_named_before_an_agent_is_needed() {
+    let machine = Machine::new();
+    assert_refused(&machine, &["deploy", "--", "true"], 2, "unknown event type");
+    assert_refused(&machine, &["user", "--", "echo hello"], 78, "without a shell");
+    assert_refused(&machine, &["user", "--cursor-dir", "x", "--", "true"], 2, "cannot be used with");
+    let path = machine.path("handlers.toml");
+    for (contents, cause) in [
+        ("", "defines no handler"),
+        ("[handlers.a]\nfilter = 'user'\ncommand = 'ls -l'", "expected a list of strings"),
+        ("[handlers.a]\nfilter = 'user'\ncommand = []", "the command is empty"),
+        ("[handlers.a]\nfilter = 'user'\ncommand = ['./missing']", "not an executable file"),
+        ("[handlers.a]\nfilter = 'user'\ncommand = ['true']\ntimout = '1s'", "unknown field `timout`"),
+        ("[handlers.a]\nfilter = 'user'\ncommand = ['true']\nqueue = 0", "must be 1 to 65536"),
+        ("[handlers.'../a']\nfilter = 'user'\ncommand = ['true']", "the name is used for a file"),
+    ] {
+        fs::write(&path, contents).unwrap();
+        assert_refused(&machine, &["--file", &path], 78, cause);
+    }
+}

@@ -1,0 +1,43 @@
+//! The systemd template for handlers.
+
+use super::{Process, send};
+use crate::machine::{Machine, skipped};
+use crate::permissions::copy_binary;
+use crate::systemd::HANDLER_UNIT;
+use std::fs;
+use std::os::unix::fs::{MetadataExt, chown};
+use std::process::Command;
+
+/// Runs the unit's command as systemd would: as another user, with the group of the socket as a supplementary group.
+#[test]
+fn unit_reaches_the_socket_but_not_the_key() {
+    let machine = Machine::new();
+    let unit = fs::read_to_string(HANDLER_UNIT).unwrap().replace("%i", "web").replace("%S", &machine.path("state"));
+    let unit = unit.replace("/etc/bruit", &machine.path(""));
+    let value = |name: &str| unit.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('='));
+    assert_eq!((value("SupplementaryGroups"), value("DynamicUser"), value("LoadCredential")), (Some("bruit"), Some("yes"), None));
+    assert_eq!(value("RestartPreventExitStatus"), Some("78"));
+    let as_user = || {
+        let group = machine.0.metadata().unwrap().gid().to_string();
+        let mut command = Command::new("setpriv");
+        command.args(["--reuid", "1002", "--regid", "1002", "--groups", &group]).env("XDG_RUNTIME_DIR", &machine.0);
+        command
+    };
+    if !as_user().arg("true").output().is_ok_and(|out| out.status.success()) {
+        return skipped("the handler unit", "this needs root and setpriv");
+    }
+    let state = machine.0.join("state").join(value("StateDirectory").unwrap());
+    fs::create_dir_all(&state).unwrap();
+    chown(&state, Some(1002), Some(1002)).unwrap();
+    fs::create_dir(machine.path("handlers")).unwrap();
+    let file = "handlers.key = { filter = 'user', command = ['cat', 'cluster.key'] }";
+    fs::write(machine.path("handlers/web.toml"), file).unwrap();
+    let _a = machine.start("a", &["--key-file", &machine.key("cluster.key")]);
+    let arguments = value("ExecStart").unwrap().split(' ').skip(1);
+    let mut handler = Process::spawn(&machine, "handle", as_user().arg(copy_binary(&machine)).args(arguments).env("LC_ALL", "C"));
+    handler.wait_for_log("ready on agent a");
+    send(&machine, "a", "deploy");
+    handler.wait_for_output("cluster.key: Permission denied");
+    handler.stop();
+    assert!(state.join("key.cursor").exists());
+}
