@@ -152,6 +152,7 @@ pages! {
     settings "docs/settings.md" 4
     events "docs/events.md" 5
     handlers "docs/handlers.md" 21
+    queries "docs/queries.md" 17
     endpoint_state "docs/endpoint-state.md" 6
     aggregates "docs/aggregates.md" 10
     database "docs/database.md" 11
