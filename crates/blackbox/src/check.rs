@@ -6,6 +6,7 @@ mod builder;
 mod copies;
 pub(crate) mod events;
 pub(crate) mod kv;
+mod queries;
 pub(crate) mod reception;
 mod register;
 pub(crate) mod ring;
@@ -45,6 +46,10 @@ pub(crate) enum Rule {
     Forwarding,
     AggregateValue,
     AggregateCoverage,
+    QueryOnce,
+    QueryDeadline,
+    QueryResult,
+    QueryCompletion,
     HealthyReceives,
     Readiness,
     AgentExit,
@@ -79,6 +84,10 @@ impl Rule {
             Rule::AggregateCoverage => {
                 ("aggregate-coverage", "an answer accounts for all members, and all answer after the faults end")
             }
+            Rule::QueryOnce => ("query-once", "a query runs at most once on a node, also across restarts"),
+            Rule::QueryDeadline => ("query-deadline", "a query does not start after its deadline"),
+            Rule::QueryResult => ("query-result", "each addressed node has one result, which matches what its handler ran"),
+            Rule::QueryCompletion => ("query-completion", "after the faults end, a query from any node succeeds on all nodes"),
             Rule::HealthyReceives => ("healthy-receives", "a node that reports itself healthy receives what its peers publish"),
             Rule::Readiness => ("readiness", "a node is ready unless a fault affects it, and a ready node serves reads"),
             Rule::AgentExit => ("agent-exit", "an agent exits when it is asked to, and only then"),
@@ -130,7 +139,7 @@ pub(crate) fn run(history: &History) -> Verdict {
     let mut verdict = Verdict::default();
     check_processes(history, &mut verdict);
     let timeline = Timeline::new(history);
-    for check in [kv::check, events::check, state::check, ring::check, aggregates::check, reception::check] {
+    for check in [kv::check, events::check, state::check, ring::check, aggregates::check, queries::check, reception::check] {
         check(history, &timeline, &mut verdict);
     }
     verdict

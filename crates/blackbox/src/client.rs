@@ -8,11 +8,12 @@ use crate::node::Node;
 use crate::process::{command, poll};
 use serde_json::Value;
 use std::fmt;
+use std::fs::File;
 use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
+use std::process::{Child, Stdio};
 use std::thread;
 use std::time::Duration;
 
@@ -20,6 +21,7 @@ use std::time::Duration;
 pub(crate) const OPERATION_TIMEOUT: Duration = Duration::from_secs(15);
 /// The timeout of a forwarded request, which waits for as long as its owner is cut off.
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(3);
+const JSON_HEADER: &str = "content-type: application/json\r\n";
 
 pub(crate) struct Client {
     bruit: PathBuf,
@@ -112,7 +114,7 @@ impl Client {
     }
 
     pub(crate) fn send_json(&self, node: Node, method: &str, path: &str, body: &Value) -> Result<Response, HttpError> {
-        receive(send(node, &format!("{method} {path}"), "content-type: application/json\r\n", body.to_string().as_bytes())?)
+        receive(send(node, &format!("{method} {path}"), JSON_HEADER, body.to_string().as_bytes())?)
     }
 
     /// Sends a complete HTTP request to a node's forwarding port.
@@ -126,11 +128,18 @@ impl Client {
 
     /// Opens a stream of server-sent events that resumes after `last_id`, or returns `None` if the agent does not serve it now.
     pub(crate) fn events(&self, node: Node, path: &str, last_id: &str) -> Option<EventStream> {
-        let connection = send(node, &format!("GET {path}"), &format!("last-event-id: {last_id}\r\n"), b"").ok()?;
-        let mut reader = BufReader::new(connection);
-        let (response, _) = read_head(&mut reader).ok()?;
-        reader.get_ref().set_read_timeout(Some(EventStream::IDLE_TIMEOUT)).ok()?;
-        (response.status == 200).then_some(EventStream { reader, pending: Vec::new() })
+        EventStream::open(send(node, &format!("GET {path}"), &format!("last-event-id: {last_id}\r\n"), b"").ok()?)
+    }
+
+    /// Sends a request whose response is a stream of server-sent events. Returns `None` if it is refused or not answered.
+    pub(crate) fn post_events(&self, node: Node, path: &str, body: &Value) -> Option<EventStream> {
+        EventStream::open(send(node, &format!("POST {path}"), JSON_HEADER, body.to_string().as_bytes()).ok()?)
+    }
+
+    /// Starts a CLI command that keeps running against a node, and appends its output to `log`.
+    pub(crate) fn spawn(&self, node: Node, args: &[&str], log: &Path) -> io::Result<Child> {
+        let log = File::options().create(true).append(true).open(log)?;
+        command(&self.bruit).env("BRUIT_AGENT", control_socket(node)).args(args).stdout(log.try_clone()?).stderr(log).spawn()
     }
 
     /// Runs a CLI command against a node. Returns `None` if it timed out or was ended by a signal.
@@ -200,6 +209,13 @@ pub(crate) struct EventStream {
 
 impl EventStream {
     const IDLE_TIMEOUT: Duration = Duration::from_millis(200);
+
+    fn open(connection: UnixStream) -> Option<EventStream> {
+        let mut reader = BufReader::new(connection);
+        let (response, _) = read_head(&mut reader).ok()?;
+        reader.get_ref().set_read_timeout(Some(EventStream::IDLE_TIMEOUT)).ok()?;
+        (response.status == 200).then_some(EventStream { reader, pending: Vec::new() })
+    }
 
     /// Returns the next event, an empty one if the stream is idle, or `None` at its end.
     pub(crate) fn next(&mut self) -> Option<ServerEvent> {

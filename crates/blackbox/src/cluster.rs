@@ -116,6 +116,10 @@ fn node_file(node: Node, extension: &str) -> PathBuf {
     format!("{ROOT}/{node}.{extension}").into()
 }
 
+pub(crate) fn handler_log(node: Node) -> PathBuf {
+    node_file(node, "handler.log")
+}
+
 fn key_file() -> PathBuf {
     Path::new(ROOT).join("cluster.key")
 }
@@ -149,10 +153,10 @@ pub(crate) fn probe() -> Result<()> {
     Disk::of(Node(0), false).create()
 }
 
-/// Copies the agents' logs and data directories out of the sandbox.
+/// Copies the logs and the data directories out of the sandbox.
 pub(crate) fn save_files(layout: &Layout, dir: &Path) -> Result<()> {
-    for node in layout.nodes.iter().filter(|node| node_file(*node, "log").exists()) {
-        fs::copy(node_file(node, "log"), dir.join(format!("{node}.log")))?;
+    for log in layout.nodes.iter().flat_map(|node| [node_file(node, "log"), handler_log(node)]).filter(|log| log.exists()) {
+        fs::copy(&log, dir.join(log.strip_prefix(ROOT)?))?;
     }
     let data_dir = |node| Disk::of(node, layout.on_ext4.contains(node)).data_dir();
     layout.disks.iter().try_for_each(|node| disk::copy_dir(&data_dir(node), &dir.join(format!("{node}.data"))))

@@ -3,6 +3,7 @@
 pub(crate) mod aggregates;
 pub(crate) mod events;
 pub(crate) mod kv;
+pub(crate) mod queries;
 pub(crate) mod reception;
 pub(crate) mod ring;
 pub(crate) mod state;
@@ -40,6 +41,7 @@ pub(crate) enum Event {
     State(state::Event),
     Ring(ring::Event),
     Aggregates(aggregates::Event),
+    Queries(queries::Event),
     Reception(reception::Reception),
 }
 
@@ -101,6 +103,7 @@ impl History {
                 Event::State(event) => (&mut operations, event.kind()),
                 Event::Ring(event) => (&mut operations, event.kind()),
                 Event::Aggregates(event) => (&mut operations, event.kind()),
+                Event::Queries(event) => (&mut operations, event.kind()),
             };
             if let Some(kind) = kind {
                 counts.add(kind, 1);
@@ -121,6 +124,8 @@ impl fmt::Display for Entry {
             Event::State(event) => event.fmt(f),
             Event::Ring(event) => write!(f, "ring {event:?}"),
             Event::Aggregates(event) => write!(f, "aggregate {event:?}"),
+            Event::Queries(queries::Event::Query { node, query, .. }) => write!(f, "at {node}: {query:?}"),
+            Event::Queries(queries::Event::Run(run)) => write!(f, "query {run:?}"),
             Event::Reception(reception) => reception.fmt(f),
         }
     }

@@ -9,10 +9,12 @@ pub(crate) enum Feature {
     State,
     Ring,
     Aggregates,
+    Queries,
 }
 
 impl Feature {
-    pub(crate) const ALL: [Feature; 5] = [Feature::Kv, Feature::Events, Feature::State, Feature::Ring, Feature::Aggregates];
+    pub(crate) const ALL: [Feature; 6] =
+        [Feature::Kv, Feature::Events, Feature::State, Feature::Ring, Feature::Aggregates, Feature::Queries];
 
     pub(crate) fn name(self) -> &'static str {
         match self {
@@ -21,6 +23,7 @@ impl Feature {
             Feature::State => "state",
             Feature::Ring => "ring",
             Feature::Aggregates => "aggregates",
+            Feature::Queries => "queries",
         }
     }
 }

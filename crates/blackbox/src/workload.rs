@@ -3,6 +3,7 @@
 mod aggregates;
 mod events;
 mod kv;
+mod queries;
 pub(crate) mod reception;
 mod ring;
 mod state;
@@ -73,6 +74,7 @@ pub(crate) fn create(features: &[Feature], layout: &Layout) -> Result<Vec<Box<dy
             Feature::State => Box::new(state::StateWorkload::default()),
             Feature::Ring => Box::new(ring::RingWorkload::new(layout)?),
             Feature::Aggregates => Box::new(aggregates::AggregatesWorkload),
+            Feature::Queries => Box::new(queries::QueriesWorkload::new()?),
         })
     };
     features.iter().map(create).collect()
