@@ -10,6 +10,7 @@ mod events;
 mod kv;
 mod loopback;
 mod overlay;
+mod query;
 mod requests;
 mod ring;
 mod serf;
@@ -35,6 +36,7 @@ pub(crate) fn run(command: Bench, format: Format) -> Result<ExitCode> {
     match command {
         Bench::Serf(options) => serf::serf(&options, format),
         Bench::Requests(options) => requests::requests(&options, format),
+        Bench::Query(options) => query::query(&options, format),
         Bench::Stack(options) => Ok(simulated::stack(&options, format)),
         Bench::Scale(options) => Ok(simulated::scale(&options, format)),
         Bench::Cluster(options) => cluster(&options, format),

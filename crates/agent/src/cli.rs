@@ -23,8 +23,8 @@ use std::time::Duration;
 pub(crate) use aggregate::{AggregateCommand, FilterOptions, QueryOptions};
 pub(crate) use bench::{
     AggregateOptions, Bench, BenchAgentOptions, BenchEventsOptions, ClusterOptions, KvBenchOptions, LabOptions, LabProtocol,
-    NetworkOptions, OverlayBenchOptions, RequestsOptions, RingBenchOptions, ScaleOptions, SerfOptions, StackOptions,
-    StateDetector, StateOptions,
+    NetworkOptions, OverlayBenchOptions, QueryBenchOptions, RequestsOptions, RingBenchOptions, ScaleOptions, SerfOptions,
+    StackOptions, StateDetector, StateOptions,
 };
 pub(crate) use handle::{EventFilter, HandleOptions, MAX_QUEUE, MemberEvent};
 pub(crate) use kv::{AckOptions, KvCommand, WriteOptions};

@@ -2,9 +2,9 @@
 //!
 //! Times come from the agents' logs, traffic from the kernel's counters, and CPU time and memory from `/proc`. No agent is polled.
 
-mod cluster;
+pub(super) mod cluster;
 mod meter;
-mod system;
+pub(super) mod system;
 
 use super::child::{self, find_program, interruptible};
 use super::comparison::{Comparison, Peer};
@@ -30,11 +30,7 @@ pub(crate) fn serf(options: &SerfOptions, format: Format) -> Result<ExitCode> {
     if options.idle.is_zero() {
         output::usage_error("--idle must be above zero");
     }
-    if !options.isolated {
-        let error = restart_isolated();
-        eprintln!("bruit: warning: no private network namespace, so the traffic of other programs is counted too: {error:#}");
-    }
-    bruit_http::raise_descriptors();
+    isolate(options.isolated);
     let mut comparison = Comparison::with(Peer::find("serf", "serf", "version")?);
     let bar = progress(STEPS * comparison.systems() * u64::from(options.trials), "steps");
     let outcome = interruptible(async {
@@ -48,17 +44,30 @@ pub(crate) fn serf(options: &SerfOptions, format: Format) -> Result<ExitCode> {
     });
     bar.finish_and_clear();
     outcome?;
+    print_report(&comparison, options.nodes, options.trials, options.isolated, format);
+    Ok(ExitCode::SUCCESS)
+}
+
+pub(super) fn print_report(comparison: &Comparison, nodes: u16, trials: u32, is_isolated: bool, format: Format) {
     match format {
         Format::Json => {
             let mut report = comparison.json();
-            report["nodes"] = options.nodes.into();
-            report["trials"] = options.trials.into();
-            report["isolated"] = options.isolated.into();
+            report["nodes"] = nodes.into();
+            report["trials"] = trials.into();
+            report["isolated"] = is_isolated.into();
             output::json(&report);
         }
-        Format::Text => comparison.print(&format!("{} agents, medians of {} trials", options.nodes, options.trials)),
+        Format::Text => comparison.print(&format!("{nodes} agents, medians of {trials} trials")),
     }
-    Ok(ExitCode::SUCCESS)
+}
+
+/// Prepares this process to run a cluster. Unless it `is_isolated`, it restarts in a network namespace if it can.
+pub(super) fn isolate(is_isolated: bool) {
+    if !is_isolated {
+        let error = restart_isolated();
+        eprintln!("bruit: warning: no private network namespace, so the traffic of other programs is counted too: {error:#}");
+    }
+    bruit_http::raise_descriptors();
 }
 
 /// Replaces this process with the same command in a new network namespace. Returns only if that is not possible.
@@ -157,6 +166,6 @@ impl Trial {
     }
 }
 
-fn milliseconds(start: Instant, end: Instant) -> f64 {
+pub(super) fn milliseconds(start: Instant, end: Instant) -> f64 {
     end.saturating_duration_since(start).as_secs_f64() * 1e3
 }

@@ -16,6 +16,11 @@ pub(crate) enum Bench {
     ///
     /// Runs real processes on loopback. Needs Linux. `etcd` and `nginx` are skipped if they are not installed.
     Requests(RequestsOptions),
+    /// Compare the time until all agents have answered a query with Serf.
+    ///
+    /// Runs both in turns on loopback, encrypted and persistent, with the same handler script on every agent. Needs Linux. Without
+    /// `serf` on the PATH, only bruit is measured.
+    Query(QueryBenchOptions),
     /// Measure the traffic and latency of simulated agents, with all their protocols.
     Stack(StackOptions),
     /// Simulate a cold start, a rolling restart and a mass failure of many agents.
@@ -74,6 +79,22 @@ pub(crate) struct SerfOptions {
     /// The number of events in a trial, of which the median is reported.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) events: u32,
+    /// Set by the command itself, when it has restarted in a private network namespace.
+    #[arg(long, hide = true)]
+    pub(crate) isolated: bool,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct QueryBenchOptions {
+    /// The number of agents in each cluster.
+    #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u16).range(2..=500))]
+    pub(crate) nodes: u16,
+    /// The number of trials of each system.
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
+    pub(crate) trials: u32,
+    /// The number of queries in a trial.
+    #[arg(long, default_value_t = 11, value_parser = clap::value_parser!(u32).range(1..))]
+    pub(crate) queries: u32,
     /// Set by the command itself, when it has restarted in a private network namespace.
     #[arg(long, hide = true)]
     pub(crate) isolated: bool,

@@ -38,12 +38,17 @@ fn scale_bench_converges_after_every_phase() {
     assert!(phases.iter().all(|phase| phase["converged_s"].is_f64() && phase["false_deaths"] == 0), "{report}");
 }
 
+/// Without a network namespace, the traffic of the other tests would keep the counters from ever being idle.
+#[cfg(target_os = "linux")]
+fn have_serf_and_isolation() -> Result<String, String> {
+    have(&[("serf", "serf"), ("iproute2", "ip")])?;
+    run(Command::new("unshare").args(["--map-root-user", "--net", "true"]))
+}
+
 #[test]
 #[cfg(target_os = "linux")]
 fn serf_bench_measures_both_systems() {
-    // Without a namespace, the traffic of the other tests would keep the counters from ever being idle.
-    let isolation = || run(Command::new("unshare").args(["--map-root-user", "--net", "true"]));
-    if let Err(why) = have(&[("serf", "serf"), ("iproute2", "ip")]).and_then(|()| isolation()) {
+    if let Err(why) = have_serf_and_isolation() {
         return skipped("bench serf", &why);
     }
     let report = report(Command::new(BRUIT), "serf --nodes 4 --idle 2s --events 1");
@@ -52,6 +57,17 @@ fn serf_bench_measures_both_systems() {
         assert_positive(figures, &["start_members_ms", "idle_bytes_per_node_s", "idle_pss_mib_per_node"]);
         assert_positive(figures, &["event_ms", "joiner_members_ms", "killed_process_ms"]);
     }
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn query_bench_measures_both_systems() {
+    if let Err(why) = have_serf_and_isolation() {
+        return skipped("bench query", &why);
+    }
+    let report = report(Command::new(BRUIT), "query --nodes 3 --queries 1");
+    assert_positive(&report["bruit"], &["last_answer_p50_ms"]);
+    assert_positive(&report["peer"]["figures"], &["last_answer_p50_ms"]);
 }
 
 #[test]

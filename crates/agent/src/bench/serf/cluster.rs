@@ -74,29 +74,40 @@ impl SharedView {
     }
 }
 
-pub(super) struct Cluster {
-    pub(super) agents: Vec<Child>,
-    pub(super) meter: Meter,
+pub(crate) struct Cluster {
+    pub(crate) agents: Vec<Child>,
+    /// Additional arguments for the agents that start from now on.
+    pub(crate) agent_arguments: Vec<String>,
+    pub(crate) meter: Meter,
     views: Vec<SharedView>,
-    system: System,
+    pub(crate) system: System,
     seed: Option<SocketAddr>,
     /// The name of the agent that was killed.
     victim: Option<String>,
-    workspace: Workspace,
+    pub(crate) workspace: Workspace,
 }
 
-fn name(index: usize) -> String {
+pub(crate) fn name(index: usize) -> String {
     format!("node-{index:03}")
 }
 
 impl Cluster {
-    pub(super) fn new(system: System) -> Result<Cluster> {
+    pub(crate) fn new(system: System) -> Result<Cluster> {
         let (agents, views, workspace) = (Vec::new(), Vec::new(), Workspace::new()?);
-        Ok(Cluster { agents, meter: Meter::new(), views, system, seed: None, victim: None, workspace })
+        Ok(Cluster {
+            agents,
+            agent_arguments: Vec::new(),
+            meter: Meter::new(),
+            views,
+            system,
+            seed: None,
+            victim: None,
+            workspace,
+        })
     }
 
     /// Starts more agents at once. Returns the milliseconds until all agents know each other.
-    pub(super) async fn grow(&mut self, agents: u16) -> Result<f64> {
+    pub(crate) async fn grow(&mut self, agents: u16) -> Result<f64> {
         let start = Instant::now();
         (0..agents).try_for_each(|_| self.start_agent())?;
         let others = self.agents.len() - 1;
@@ -106,7 +117,7 @@ impl Cluster {
     fn start_agent(&mut self) -> Result<()> {
         let (name, bind, (log, writer)) = (name(self.agents.len()), free_address()?, std::io::pipe()?);
         let mut command = self.system.agent(&self.workspace, &name, bind, self.seed)?;
-        self.agents.push(Child::start(command.stdout(writer.try_clone()?).stderr(writer))?);
+        self.agents.push(Child::start(command.args(&self.agent_arguments).stdout(writer.try_clone()?).stderr(writer))?);
         self.seed.get_or_insert(bind);
         let (view, parse) = (SharedView::new(), self.system.log_parser());
         self.views.push(view.clone());
@@ -163,7 +174,7 @@ impl Cluster {
     }
 
     /// Waits until traffic is idle. Returns the traffic since the reading `before`.
-    pub(super) async fn traffic_until_idle(&mut self, before: &Usage) -> Result<Usage> {
+    pub(crate) async fn traffic_until_idle(&mut self, before: &Usage) -> Result<Usage> {
         let start = Instant::now();
         loop {
             let window_start = self.meter.read()?;

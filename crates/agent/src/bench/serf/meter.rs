@@ -14,7 +14,7 @@ const SYN_OPTIONS: f64 = 8.0;
 
 /// The traffic in a span of time.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Usage {
+pub(crate) struct Usage {
     pub(super) seconds: f64,
     /// UDP and TCP payload.
     pub(super) bytes: f64,
@@ -50,7 +50,7 @@ impl Usage {
     }
 }
 
-pub(super) struct Meter {
+pub(crate) struct Meter {
     start: Instant,
     last: Usage,
 }
@@ -61,7 +61,7 @@ impl Meter {
     }
 
     /// Samples the counters. Only the difference between two readings is meaningful.
-    pub(super) fn read(&mut self) -> Result<Usage> {
+    pub(crate) fn read(&mut self) -> Result<Usage> {
         let read = |path| std::fs::read_to_string(path).context("traffic can only be measured on Linux");
         let tables = read("/proc/net/snmp")? + &read("/proc/net/netstat")?;
         let mut now = Usage { seconds: self.start.elapsed().as_secs_f64(), sampled: self.last.sampled, ..parse(&tables)? };

@@ -12,8 +12,10 @@ use std::process::Command;
 use std::time::Duration;
 
 const RPC_TIMEOUT: Duration = Duration::from_secs(10);
+/// The first request of Serf's RPC protocol. A request is a header and a body in MessagePack.
+pub(crate) const SERF_HANDSHAKE: &[u8] = b"\x82\xa7Command\xa9handshake\xa3Seq\x00\x81\xa7Version\x01";
 
-pub(super) enum System {
+pub(crate) enum System {
     Bruit,
     Serf {
         program: PathBuf,
@@ -33,11 +35,11 @@ pub(super) enum Logged<'a> {
 }
 
 impl System {
-    pub(super) fn serf(program: &Path) -> Result<System> {
+    pub(crate) fn serf(program: &Path) -> Result<System> {
         Ok(System::Serf { program: program.into(), key: BASE64_STANDARD.encode(random::<32>()?), rpc: free_address()? })
     }
 
-    pub(super) fn name(&self) -> &'static str {
+    pub(crate) fn name(&self) -> &'static str {
         match self {
             System::Bruit => "bruit",
             System::Serf { .. } => "serf",
@@ -78,12 +80,11 @@ impl System {
             let mut api = ApiClient::connect(&workspace.socket(name)).await?;
             return api.post("/v1/events", &json!({ "name": "bench", "payload": payload })).await.map(drop);
         };
-        // Two requests of Serf's RPC protocol in MessagePack, each a header and a body. `serf event` would add its start-up time.
-        let handshake = b"\x82\xa7Command\xa9handshake\xa3Seq\x00\x81\xa7Version\x01";
+        // `serf event` would add its start-up time.
         let event = b"\x82\xa7Command\xa5event\xa3Seq\x01\x83\xa4Name\xa5bench\xa8Coalesce\xc2\xa7Payload\xda\x00\x40";
         let mut stream = TcpStream::connect(rpc)?;
         stream.set_read_timeout(Some(RPC_TIMEOUT))?;
-        stream.write_all(&[&handshake[..], event, payload.as_bytes()].concat())?;
+        stream.write_all(&[SERF_HANDSHAKE, event, payload.as_bytes()].concat())?;
         stream.shutdown(Shutdown::Write)?;
         stream.read_to_end(&mut Vec::new())?;
         Ok(())
