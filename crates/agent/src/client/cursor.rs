@@ -10,6 +10,11 @@ use std::fmt::Display;
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+/// The lock is tried for a second, because a process that has just been killed still holds it for a moment.
+const LOCK_ATTEMPTS: u32 = 20;
+const LOCK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A position in the event stream, with the state `S` that its reader had reached there.
 #[derive(Default, Serialize, Deserialize)]
@@ -39,14 +44,14 @@ pub(super) enum Durability {
 
 impl<S: Default + Serialize + DeserializeOwned> Cursor<S> {
     /// Locks and reads the cursor at `path`, or creates it. Without a path, the cursor is kept only in memory.
-    pub(super) fn open(path: Option<&Path>) -> Result<Cursor<S>, Failure> {
+    pub(super) async fn open(path: Option<&Path>) -> Result<Cursor<S>, Failure> {
         let Some(given) = path else { return Ok(Cursor::default()) };
         // Renaming would replace a symbolic link or a device.
         let path = fs::canonicalize(given).unwrap_or_else(|_| given.into());
         if path.exists() && !path.is_file() {
             return Err(unusable(given, "it is not a regular file"));
         }
-        let lock = lock(&path)?;
+        let lock = lock(&path).await?;
         let written = match fs::read(&path) {
             Ok(bytes) if bytes.is_empty() => {
                 eprintln!("bruit: the cursor {} is empty: starting with the next event", path.display());
@@ -104,16 +109,17 @@ fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     name.into()
 }
 
-fn lock(path: &Path) -> Result<File, Failure> {
+async fn lock(path: &Path) -> Result<File, Failure> {
     let file = File::options().create(true).append(true).open(with_suffix(path, ".lock")).map_err(|e| unusable(path, e))?;
-    match file.try_lock() {
-        Ok(()) => Ok(file),
-        Err(TryLockError::WouldBlock) => {
-            let text = format!("the cursor {} is in use by another process: stop it, or choose another file", path.display());
-            Err(Failure::new(Failure::CONFLICT, text))
+    for _ in 0..LOCK_ATTEMPTS {
+        match file.try_lock() {
+            Ok(()) => return Ok(file),
+            Err(TryLockError::WouldBlock) => tokio::time::sleep(LOCK_INTERVAL).await,
+            Err(TryLockError::Error(error)) => return Err(unusable(path, error)),
         }
-        Err(TryLockError::Error(error)) => Err(unusable(path, error)),
     }
+    let text = format!("the cursor {} is in use by another process: stop it, or choose another file", path.display());
+    Err(Failure::new(Failure::CONFLICT, text))
 }
 
 fn replace(path: &Path, text: &str, durability: Durability) -> io::Result<()> {

@@ -40,7 +40,7 @@ pub(super) async fn run(options: &HandleOptions, agent: Option<&str>, format: Fo
     let signal = stop_signal()?;
     let mut handlers = Vec::new();
     for handler in config::handlers(options)? {
-        let cursor = Cursor::open(handler.cursor.as_deref())?;
+        let cursor = Cursor::open(handler.cursor.as_deref()).await?;
         handlers.push((Arc::new(handler), cursor));
     }
     let requirements = Requirements {

@@ -17,7 +17,7 @@ pub(super) async fn run(
     cursor_path: Option<&Path>,
 ) -> Result<ExitCode, Failure> {
     let endpoint = socket.endpoint().to_owned();
-    let mut cursor = Cursor::open(cursor_path)?;
+    let mut cursor = Cursor::open(cursor_path).await?;
     if cursor_path.is_some() {
         let info: Info = find::agent(Some(&endpoint)).await?.request(&Request::get("/v1/info")).await?.decode()?;
         cursor.bind(&info.name)?;

@@ -97,7 +97,10 @@ impl Worker {
             if let Some(job) = next.take() {
                 next = match self.perform(job, &mut jobs).await {
                     Ok(next) => next,
-                    Err(Halt::Stopped) => return Ok(()),
+                    Err(Halt::Stopped) => {
+                        self.log_unfinished(1 + jobs.len());
+                        return Ok(());
+                    }
                     Err(Halt::Failed(failure)) => return Err(failure),
                 };
                 continue;
@@ -114,9 +117,17 @@ impl Worker {
                 }
                 self.cursor.save(Durability::PowerLoss).await?;
                 if *self.stop.borrow() {
+                    self.log_unfinished(jobs.len());
                     return Ok(());
                 }
             }
+        }
+    }
+
+    fn log_unfinished(&self, jobs: usize) {
+        if jobs > 0 {
+            let fate = if self.handler.cursor.is_some() { "resume at the next start" } else { "are lost without a cursor" };
+            self.handler.log(format_args!("stopping with {jobs} queued; events among them {fate}"));
         }
     }
 

@@ -166,6 +166,23 @@ fn cursor_is_refused_if_it_is_in_use_damaged_or_of_another_agent() {
 }
 
 #[test]
+fn events_that_are_queued_at_a_stop_run_after_the_next_start() {
+    let machine = Machine::new();
+    let _a = machine.start("a", &[]);
+    let options = [&CURSOR[..], &["--queue", "1", "--timeout", "10m"]].concat();
+    let mut handler = Process::handle(&machine, &options, &["--", "sh", "-c", "echo started > runs; sleep 600"]);
+    send(&machine, "a", "running");
+    handler.wait_for_file(&machine.path("runs"), "started");
+    ["queued", "dropped"].iter().for_each(|event| send(&machine, "a", event));
+    handler.wait_for_log("user:dropped: dropped");
+    handler.stop();
+    assert!(handler.log().contains("stopping with 1 queued; events among them resume"), "{}", handler.log());
+    let handler = Process::handle(&machine, &CURSOR, &ECHO);
+    handler.wait_for_output("dropped");
+    assert_eq!(handler.output(), "user queued\nuser dropped\n");
+}
+
+#[test]
 fn event_does_not_run_unless_it_is_recorded() {
     let machine = Machine::new();
     let _a = machine.start("a", &[]);
