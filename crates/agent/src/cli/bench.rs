@@ -18,8 +18,8 @@ pub(crate) enum Bench {
     Requests(RequestsOptions),
     /// Compare the time until all agents have answered a query with Serf.
     ///
-    /// Runs both in turns on loopback, encrypted and persistent, with the same handler script on every agent. Needs Linux. Without
-    /// `serf` on the PATH, only bruit is measured.
+    /// Runs both in turns on loopback, encrypted and persistent, with the same handler script on every agent. Needs Linux.
+    /// Without `serf` on the PATH, only bruit is measured.
     Query(QueryBenchOptions),
     /// Measure the traffic and latency of simulated agents, with all their protocols.
     Stack(StackOptions),

@@ -124,8 +124,8 @@ impl Report {
     }
 }
 
-/// Writes to standard output on a thread of its own. A stalled reader, such as a pager, would otherwise delay Ctrl-C, and make the
-/// agent close the connection and cancel the query.
+/// Writes to standard output on a thread of its own. A stalled reader, such as a pager, would otherwise delay Ctrl-C, and make
+/// the agent close the connection and cancel the query.
 struct Printer {
     format: Format,
     bar: ProgressBar,
