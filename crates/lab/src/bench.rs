@@ -7,6 +7,7 @@ pub mod beside;
 mod breakdown;
 mod figures;
 pub mod push;
+pub mod query;
 pub mod quiet;
 pub mod ring;
 mod sample;

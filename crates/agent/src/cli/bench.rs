@@ -86,9 +86,16 @@ pub(crate) struct SerfOptions {
 
 #[derive(Args, Debug)]
 pub(crate) struct QueryBenchOptions {
-    /// The number of agents in each cluster.
-    #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u16).range(2..=500))]
+    /// The number of agents in each cluster, at most 500. With --virtual, the default is 1000 and the limit 5000.
+    #[arg(long, default_value_t = 64, default_value_if("simulated", "true", "1000"))]
+    #[arg(value_parser = clap::value_parser!(u16).range(2..=5_000))]
     pub(crate) nodes: u16,
+    /// Measure library nodes in the simulator instead, also at 20 % packet loss. Exits 1 if a measurement exceeds its bound.
+    #[arg(long = "virtual", conflicts_with_all = ["trials", "queries"])]
+    pub(crate) simulated: bool,
+    /// The random seed of the simulator.
+    #[arg(long, default_value_t = 1, requires = "simulated")]
+    pub(crate) seed: u64,
     /// The number of trials of each system.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) trials: u32,

@@ -31,6 +31,12 @@ fn stack_bench_completes_every_step() {
 }
 
 #[test]
+fn simulated_query_bench_keeps_its_bounds() {
+    let report = report(low_priority(BRUIT), "query --virtual --nodes 9");
+    assert_eq!(report["bounds"].as_array().map(Vec::len), Some(3), "{report}");
+}
+
+#[test]
 fn scale_bench_converges_after_every_phase() {
     let report = report(low_priority(BRUIT), "scale --nodes 9 --batches 3");
     let phases = report["phases"].as_array().expect("a list");

@@ -5,7 +5,8 @@
 //!
 //! ```
 //! use bruit::Node;
-//! use bruit::query::{Answer, Outcome, Query};
+//! use bruit::query::{Answer, Query};
+//! use std::time::Duration;
 //!
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -20,11 +21,14 @@
 //!
 //! let admin = Node::bind("127.0.0.1:0").name("admin").start().await?;
 //! admin.join([web.local_addr().to_string()]).await?;
-//! let mut replies = admin.query(Query::new("deploy").payload("v2").tag("role=web").parallel(1).stop_on_failure()).await?;
-//! assert_eq!(replies.addressed(), ["web-1"]);
+//! let deploy = Query::new("deploy").payload("v2").tag("role=web").parallel(2).stop_on_failure();
+//! let mut replies = admin.query(deploy).await?;
 //! while let Some(reply) = replies.next().await {
-//!     assert_eq!(reply.outcome, Outcome::Ok(Answer::ok("deployed v2")));
+//!     println!("{}: {}", reply.node, reply.outcome);
 //! }
+//!
+//! let answer = admin.request("web-1", "deploy", "v3", Duration::from_secs(10)).await?;
+//! assert_eq!(answer.output, b"deployed v3");
 //! # Ok(()) }
 //! ```
 //!

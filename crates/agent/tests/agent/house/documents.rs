@@ -120,7 +120,8 @@ fn manual() -> Vec<TextFile> {
 #[test]
 fn rust_blocks_of_the_manual_are_compiled() {
     let compiled = |path: &str| {
-        path.contains("/examples/") || ["lib.rs", "testkit.rs"].iter().any(|f| path == format!("crates/bruit/src/{f}"))
+        path.contains("/examples/")
+            || ["lib.rs", "testkit.rs", "features/query.rs"].iter().any(|f| path == format!("crates/bruit/src/{f}"))
     };
     let lines = |text: &str| -> Vec<String> {
         let bare = text.lines().map(|l| l.trim_start_matches("//!").trim());

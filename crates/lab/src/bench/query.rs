@@ -1,0 +1,70 @@
+//! The time until all members of a cluster of encrypted library nodes have answered a query.
+
+use crate::cluster::{encryption_config, form, full_with, name};
+use bruit_node::Mode;
+use bruit_sim::{Links, ProcessStart, World};
+use bruit_stacks::query::{Answer, Listener, Outcome, Query, QueryId, Reply, Request};
+use bruit_stacks::{CoreConfig, Full};
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::time::Duration;
+
+/// The timeout of each query.
+pub const TIMEOUT: Duration = Duration::from_secs(30);
+/// The time limit for the cluster to form.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(300);
+const STEP: Duration = Duration::from_millis(10);
+
+/// Answers each query with its payload, and passes on the replies to the node's own queries.
+struct Echo(Sender<Reply>);
+
+impl Listener for Echo {
+    fn on_request(&mut self, request: Request) -> Option<Outcome> {
+        Some(Answer::ok(request.payload).into())
+    }
+
+    fn on_reply(&mut self, _: QueryId, reply: Reply) {
+        _ = self.0.send(reply);
+    }
+
+    fn on_finished(&mut self, _: QueryId) {}
+}
+
+/// A simulated cluster in which every node answers queries at once.
+pub struct Responders {
+    world: World<Full>,
+    replies: Receiver<Reply>,
+}
+
+impl Responders {
+    /// Forms a cluster of `nodes` on lossless links. Returns `None` if it does not form.
+    pub fn new(nodes: u32, seed: u64) -> Option<Responders> {
+        let (sender, replies) = channel();
+        let make = move |start: ProcessStart<'_>| {
+            let encryption = Some(encryption_config(start.seed, Mode::Require));
+            let add = |full: Full| full.with_queries(Box::new(Echo(sender.clone())));
+            full_with(&start, &CoreConfig::default(), &name(start.node), encryption, add)
+        };
+        let mut world = World::new(nodes, seed, Links::default(), make);
+        form(&mut world, nodes, JOIN_TIMEOUT)?;
+        Some(Responders { world, replies })
+    }
+
+    /// Asks all nodes, with a payload and answers of `bytes`, while the links lose `loss_ppm` of all datagrams and segments.
+    /// Returns the time until the last answer, or `None` if a node did not answer.
+    ///
+    /// # Panics
+    /// Panics if `bytes` exceeds the limit of a payload.
+    pub fn ask(&mut self, bytes: usize, loss_ppm: u32) -> Option<Duration> {
+        self.world.set_links(Links { loss_ppm, ..Links::default() });
+        let query = Query::new("echo").payload(vec![0; bytes]).timeout(TIMEOUT);
+        let started = self.world.command(0, |full, cx| full.query(cx, query))?.expect("the query is valid");
+        let mut replies = Vec::new();
+        while replies.len() < started.addressed.len() {
+            self.world.run(STEP);
+            self.world.take_events();
+            replies.extend(self.replies.try_iter());
+        }
+        let answered = replies.iter().filter(|reply| reply.outcome.is_ok()).count();
+        replies.iter().map(|reply| reply.elapsed).max().filter(|_| answered == self.world.len() as usize)
+    }
+}
