@@ -157,7 +157,7 @@ pub(crate) struct StackOptions {
 
 #[derive(Args, Debug)]
 pub(crate) struct ScaleOptions {
-    /// The number of agents. Time and memory grow with its square: 2000 agents need about 12 GB.
+    /// The number of agents. Time and memory grow with its square: 2000 agents need about 10 GB.
     #[arg(long, default_value_t = 2_000, value_parser = clap::value_parser!(u32).range(3..=10_000))]
     pub(crate) nodes: u32,
     /// The number of groups in which the agents restart.
