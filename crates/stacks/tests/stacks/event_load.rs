@@ -1,14 +1,14 @@
 //! Events under load, on complete nodes with real encodings, frame limits and disks.
 
-use bruit_node::{EncryptionConfig, KeyRing, Mode, Node, Settings};
-use bruit_proto::{Duration, NoPeers, Record, Tags, mix};
+use crate::encryption;
+use bruit_node::{Node, Settings};
+use bruit_proto::{Duration, NoPeers, Record, Tags};
 use bruit_sim::{Links, ProcessStart, World, id, name};
 use bruit_stacks::events::{Counters, Filter, MaxRate, Refused, UserEvent};
 use bruit_stacks::{Core, CoreConfig, Event, Spread};
 use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 const MS: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);
@@ -31,12 +31,6 @@ fn persistent_node(start: &ProcessStart<'_>, rate: MaxRate) -> Node<Core> {
 fn core(start: &ProcessStart<'_>, config: CoreConfig) -> Core {
     let record = Record::new(&name(start.node), start.seed, vec![start.address], Tags::default()).unwrap();
     Core::new(start.seed, config, Arc::new(record))
-}
-
-fn encryption(session: u64) -> EncryptionConfig {
-    let counter = AtomicU64::new(1);
-    let fresh = Arc::new(move || mix(session ^ counter.fetch_add(1, Ordering::Relaxed)));
-    EncryptionConfig { mode: Mode::Require, keys: KeyRing::generate([7; 32]), session, fresh }
 }
 
 struct Cluster {
@@ -254,7 +248,7 @@ fn largest_event_fits_an_encrypted_datagram_with_every_protocol() {
         let mut config = CoreConfig { spread, ..CoreConfig::default() };
         config.events.payload = UserEvent::MAX_PAYLOAD;
         let mut cluster = Cluster::new(8, move |start| {
-            let settings = Settings::new(id(start.node), start.seed).encryption(encryption(start.seed));
+            let settings = Settings::new(id(start.node), start.seed).encryption(encryption::required(start.seed));
             Node::new(settings, core(start, config.clone()), Box::new(NoPeers))
         });
         let name = "n".repeat(UserEvent::MAX_NAME);

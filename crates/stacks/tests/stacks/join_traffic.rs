@@ -1,16 +1,16 @@
 //! The traffic that endpoint state and the history cause when nodes join, measured on encrypted nodes in the simulator.
 #![cfg(feature = "state")]
 
+use crate::encryption;
 use bruit_aggregate::Aggregate;
-use bruit_node::{EncryptionConfig, KeyRing, Mode, Node, Settings};
-use bruit_proto::{Duration, NoPeers, Peers, Record, Tags, mix};
+use bruit_node::{Node, Settings};
+use bruit_proto::{Duration, NoPeers, Peers, Record, Tags};
 use bruit_sim::{Links, ProcessStart, World, id, name};
 use bruit_stacks::beside::Event;
 use bruit_stacks::history::{self, Operation};
 use bruit_stacks::{CoreConfig, Full};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The interval at which the library retries recording a join.
 const RECORD_RETRY: Duration = Duration::from_millis(100);
@@ -31,7 +31,7 @@ enum Level {
 }
 
 fn node(birth: &ProcessStart<'_>, level: Level) -> Node<Full> {
-    let (seed, counter, restored) = (birth.seed, AtomicU64::new(0), birth.disk.restored());
+    let (seed, restored) = (birth.seed, birth.disk.restored());
     let record = Arc::new(Record::new(&name(birth.node), seed, vec![birth.address], Tags::default()).unwrap());
     let mut full = Full::full(seed, CoreConfig::default(), history::Config::default(), record.clone(), &restored);
     if level >= Level::Legacy {
@@ -40,9 +40,7 @@ fn node(birth: &ProcessStart<'_>, level: Level) -> Node<Full> {
     if level >= Level::State {
         full = full.with_aggregate(Aggregate::new(record.clone(), Arc::default()).unwrap(), Box::new(drop));
     }
-    let fresh = Arc::new(move || mix(seed ^ mix(1 + counter.fetch_add(1, Ordering::Relaxed))));
-    let encryption = Some(EncryptionConfig { mode: Mode::Require, keys: KeyRing::generate([7; 32]), session: seed, fresh });
-    Node::new(Settings { encryption, ..Settings::new(record.id(), seed) }, full, Box::new(NoPeers))
+    Node::new(Settings::new(record.id(), seed).encryption(encryption::required(seed)), full, Box::new(NoPeers))
 }
 
 /// The cost of a change to the cluster, without idle traffic.

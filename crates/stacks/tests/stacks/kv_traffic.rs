@@ -2,8 +2,9 @@
 //! large for a handshake between every pair.
 #![cfg(feature = "state")]
 
-use bruit_node::{EncryptionConfig, KeyRing, Mode, Node, Settings};
-use bruit_proto::{Duration, NoPeers, Protocol, Reader, Record, Tags, Wire, mix};
+use crate::encryption;
+use bruit_node::{KeyRing, Node, Settings};
+use bruit_proto::{Duration, NoPeers, Protocol, Reader, Record, Tags, Wire};
 use bruit_sim::{Links, ProcessStart, Traffic, World, id, name};
 use bruit_stacks::beside::Message;
 use bruit_stacks::kv::{self, Ack, HandoverState, Kv, MAX_VALUE, Mutation, SyncState};
@@ -36,10 +37,6 @@ struct Cluster {
     sessions: Rc<RefCell<Vec<u64>>>,
 }
 
-fn keys() -> KeyRing {
-    KeyRing::generate([7; 32])
-}
-
 /// Returns the bytes that the store's messages take in a datagram, including the envelope unless they are piggybacked.
 fn store_bytes(keys: &KeyRing, session: u64, datagram: &[u8]) -> usize {
     let Ok(Some(Unsealed { body, .. })) = unseal(keys, "", session, datagram) else { return 0 };
@@ -54,7 +51,7 @@ fn store_bytes(keys: &KeyRing, session: u64, datagram: &[u8]) -> usize {
 }
 
 fn node(start: &ProcessStart<'_>, kind: Kind, acknowledged: Arc<AtomicU64>) -> Node<Full> {
-    let (me, seed, counter) = (id(start.node), start.seed, AtomicU64::new(0));
+    let (me, seed) = (id(start.node), start.seed);
     let record = Arc::new(Record::new(&name(start.node), seed, vec![start.address], Tags::default()).unwrap());
     let mut full = Full::full(seed, CoreConfig::default(), history::Config::default(), record, &start.disk.restored());
     if kind != Kind::Revision1 {
@@ -66,9 +63,7 @@ fn node(start: &ProcessStart<'_>, kind: Kind, acknowledged: Arc<AtomicU64>) -> N
         acknowledged.fetch_add(matches!(event, kv::Event::Written { done: true, .. }).into(), Ordering::Relaxed);
     };
     let full = full.with_kv(Kv::new(me, config, Full::take_kv(&mut start.disk.restored())).unwrap(), Box::new(watcher));
-    let fresh = Arc::new(move || mix(seed ^ mix(1 + counter.fetch_add(1, Ordering::Relaxed))));
-    let encryption = EncryptionConfig { mode: Mode::Require, keys: keys(), session: seed, fresh };
-    Node::new(Settings { encryption: Some(encryption), ..Settings::new(me, seed) }, full, Box::new(NoPeers))
+    Node::new(Settings::new(me, seed).encryption(encryption::required(seed)), full, Box::new(NoPeers))
 }
 
 impl Cluster {
@@ -134,7 +129,7 @@ impl Cluster {
     /// Runs `action` and the rest of ten seconds. Returns the bytes of the store's datagrams, and the traffic of all protocols.
     fn measure(&mut self, action: impl FnOnce(&mut Cluster)) -> (u64, Traffic) {
         let (before, end, bytes) = (self.world.total_traffic(), self.world.now() + 10 * SECOND, Rc::new(Cell::new(0)));
-        let (keys, sessions, sum) = (keys(), Rc::clone(&self.sessions), Rc::clone(&bytes));
+        let (keys, sessions, sum) = (encryption::keys(), Rc::clone(&self.sessions), Rc::clone(&bytes));
         self.world
             .tap(move |_, _, to, datagram| sum.set(sum.get() + store_bytes(&keys, sessions.borrow()[to as usize], datagram)));
         action(self);

@@ -4,6 +4,7 @@ mod beside;
 mod carrier;
 mod core;
 mod custom_protocol;
+mod encryption;
 mod event_load;
 mod full;
 mod join_traffic;

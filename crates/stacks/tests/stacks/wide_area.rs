@@ -1,14 +1,14 @@
 //! The idle traffic and crash detection of the agent's stack with default settings, on networks with long round trips.
 #![cfg(feature = "state")]
 
+use crate::encryption;
 use bruit_aggregate::Aggregate;
 use bruit_kv::Kv;
-use bruit_node::{EncryptionConfig, KeyRing, Mode, Node, Settings};
-use bruit_proto::{Duration, NoPeers, Peers, Record, Tags, mix};
+use bruit_node::{Node, Settings};
+use bruit_proto::{Duration, NoPeers, Peers, Record, Tags};
 use bruit_sim::{Delay, Links, ProcessStart, World, id, name};
 use bruit_stacks::{CoreConfig, Full, history};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 const NODES: u32 = 64;
 /// Single detection times vary by seconds, depending on when the first probe is sent.
@@ -23,10 +23,7 @@ fn agent(start: ProcessStart<'_>) -> Node<Full> {
         .with_state(Arc::default(), &restored)
         .with_aggregate(Aggregate::new(record, Arc::default()).unwrap(), Box::new(drop))
         .with_kv(kv, Box::new(drop));
-    let counter = AtomicU64::new(0);
-    let fresh = Arc::new(move || mix(seed ^ mix(1 + counter.fetch_add(1, Ordering::Relaxed))));
-    let encryption = EncryptionConfig { mode: Mode::Require, keys: KeyRing::generate([7; 32]), session: seed, fresh };
-    Node::new(Settings::new(me, seed).encryption(encryption), full, Box::new(NoPeers))
+    Node::new(Settings::new(me, seed).encryption(encryption::required(seed)), full, Box::new(NoPeers))
 }
 
 /// Returns the idle bytes per second of a node, and the mean time until all nodes have detected a silent host.
