@@ -49,3 +49,5 @@ pub use database::{Database, Retention};
 pub use entry::{Body, Entry, Key};
 pub use message::{Flow, Message, NextMethod, NextStep};
 pub use part::Part;
+pub use streams::IDLE_TIMEOUT;
+pub use wire::PIECE_SIZE;

@@ -9,7 +9,7 @@ use bruit_kit::{Ledger, Version};
 use bruit_proto::{Class, Context, Duration, Origin, PeerId, Room, StreamId, Wire};
 
 /// The idle timeout of a stream. Peers reply immediately, and even the slowest link drains a full 64 KiB buffer in this time.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
+pub const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The age at which an inbound session is closed to admit a new one. Ten million items take two minutes, and an interrupted
 /// transfer resumes.
 const MAX_SESSION_AGE: Duration = Duration::from_secs(600);

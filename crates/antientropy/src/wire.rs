@@ -27,7 +27,7 @@ const NO_FLOW: Flow = Flow { gives: false, takes: false };
 pub(crate) const MAX_ITEMS: usize = 4096;
 /// The maximum size of an item fragment or a batch of items. Two fill a stream's buffer, so one is in flight while the next is
 /// built. A batch of 260 items of 124 bytes takes a 1 ms turn, at 4 us per item.
-pub(crate) const PIECE_SIZE: usize = 32 << 10;
+pub const PIECE_SIZE: usize = 32 << 10;
 /// The maximum overhead of [`Message::Cells`] besides its cells: header, checksum, two indexes and a count.
 pub(crate) const CELLS_OVERHEAD: usize = 2 + 18 + 4 + 3;
 /// The maximum overhead of [`Message::Sketch`] besides its cells.

@@ -8,7 +8,7 @@ use crate::kv::Kv;
 use crate::message::Message;
 use crate::replicas::Replicas;
 use crate::table::Table;
-use bruit_antientropy as antientropy;
+use bruit_antientropy::{self as antientropy, IDLE_TIMEOUT, PIECE_SIZE};
 use bruit_kit::{Segment, Set};
 use bruit_proto::{Class, Context, Duration, PeerId, Room, StreamId, Time, Wire};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -19,11 +19,8 @@ const MAX_STREAMS: usize = 64;
 /// The maximum number of queued items over all streams: 2,048 for each of 16 children, in 3 MiB. Values stay in the table until
 /// their stream has room. Anti-entropy repairs the excess.
 const MAX_QUEUED: usize = 32 << 10;
-/// The largest piece that anti-entropy's encoding allows.
-const PIECE_SIZE: usize = 32 << 10;
-/// How long an idle stream stays open. It is well below the receiver's idle timeout.
+/// How long an idle stream stays open. It is well below the receiver's [`IDLE_TIMEOUT`].
 const LINGER: Duration = Duration::from_secs(5);
-const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The last message of a stream. It also ends or refuses a session of anti-entropy.
 pub(crate) const END: Message = Message::Repair(antientropy::Message::Over(false));
