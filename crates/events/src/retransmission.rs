@@ -63,7 +63,7 @@ impl<S: Spread> Events<S> {
     /// Sends an event to a member that has requested it.
     pub(crate) fn on_request(&mut self, cx: &mut Context<'_, Self>, from: Origin, id: EventId) {
         let Some(peer) = from.peer.filter(|peer| *peer != self.me && cx.peers.is_member(*peer)) else {
-            return cx.reject(from, "request by a stranger");
+            return cx.reject(from, "request from an unknown member");
         };
         if let Some(stored) = self.store.find(id) {
             self.counters.pushed += 1;
