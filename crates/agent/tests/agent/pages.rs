@@ -16,6 +16,8 @@ use std::process::{Command, Stdio};
 
 /// A page takes some seconds on an idle machine. This only turns a hang into a failure.
 const TIMEOUT_S: &str = "600";
+/// The external programs that examples run, as `(package, program)`.
+const PROGRAMS: [(&str, &str); 4] = [("curl", "curl"), ("jq", "jq"), ("nginx-light", "nginx"), ("python3", "python3")];
 const LOOPBACK: &str = "127.0.0.1";
 /// If this environment variable is set, the actual output of commands is written into the pages.
 const UPDATE: &str = "UPDATE_PAGES";
@@ -88,9 +90,8 @@ fn page(name: &str, number: u32) {
     let mut text = std::fs::read_to_string(&file).expect(name);
     let sandbox = Sandbox::new(number);
     let script: Vec<&str> = blocks(&text, "sh").into_iter().map(|block| block.1).collect();
-    if script.iter().any(|block| block.contains("curl "))
-        && let Err(why) = have(&[("curl", "curl")])
-    {
+    let is_used = |(_, program): &(&str, &str)| script.iter().any(|block| block.contains(&format!("{program} ")));
+    if let Err(why) = have(&PROGRAMS.into_iter().filter(is_used).collect::<Vec<_>>()) {
         return skipped(name, &why);
     }
     if !script.is_empty() {
@@ -159,6 +160,7 @@ pages! {
     overlay "docs/overlay.md" 12
     ring "docs/ring.md" 13
     watch "docs/watch.md" 20
+    load_balancer "docs/load-balancer.md" 22
     http_api "docs/http-api.md" 7
     simulator "docs/simulator.md" 8
     reproductions "docs/reproductions.md" 9
