@@ -5,7 +5,7 @@
 #
 # Arguments are passed to `bruit lab sweep`. SWEEP is a directory shared by all nodes (default: "sweep"), SHARDS is the number of
 # tasks (default: 4), and BRUIT is the binary. The script prints the id of the report job, which writes SWEEP/report.txt. Running
-# it again with the same arguments runs only the missing runs.
+# it again with the same SHARDS, and the same arguments or more runs or values, runs only the missing runs.
 #SBATCH --job-name=bruit-sweep
 #SBATCH --cpus-per-task=1
 #SBATCH --requeue

@@ -33,6 +33,7 @@ mod crash;
 mod delays;
 mod flooding;
 mod full_stack;
+mod horizon;
 mod item;
 mod latency;
 mod mail;
@@ -66,6 +67,7 @@ pub use crash::Crash;
 pub use delays::Delays;
 pub use flooding::Flooding;
 pub use full_stack::FullStack;
+pub use horizon::Horizon;
 pub use latency::Latency;
 pub use mail::DirectMail;
 pub use outcome::{Outcome, Round};
@@ -114,13 +116,13 @@ pub fn run(setup: &Setup, experiment: &Experiment, on_cycle: impl FnMut(&Round))
 
 /// A type-erased [`Subject`]. It ensures that each subject is compiled once per engine, regardless of the number of callers.
 trait AnySubject {
-    fn in_cycles(&self, experiment: &Experiment, on_cycle: &mut dyn FnMut(&Round)) -> Outcome;
+    fn in_cycles(&self, experiment: &Experiment, on_cycle: &mut dyn FnMut(&Round) -> bool) -> Outcome;
     fn timed(&self, experiment: &Experiment, on_cycle: &mut dyn FnMut(&timed::CycleTrace) -> bool) -> Outcome;
 }
 
 impl<S: Subject> AnySubject for S {
-    fn in_cycles(&self, experiment: &Experiment, on_cycle: &mut dyn FnMut(&Round)) -> Outcome {
-        watch(self, experiment, on_cycle)
+    fn in_cycles(&self, experiment: &Experiment, on_cycle: &mut dyn FnMut(&Round) -> bool) -> Outcome {
+        watch_while(self, experiment, on_cycle)
     }
     fn timed(&self, experiment: &Experiment, on_cycle: &mut dyn FnMut(&timed::CycleTrace) -> bool) -> Outcome {
         timed::watch(self, experiment, on_cycle)
@@ -132,6 +134,14 @@ impl<S: Subject> AnySubject for S {
 /// # Panics
 /// Panics if there are fewer than two nodes.
 pub fn watch<S: Subject>(subject: &S, experiment: &Experiment, mut on_cycle: impl FnMut(&Round)) -> Outcome {
+    watch_while(subject, experiment, &mut |round| {
+        on_cycle(round);
+        true
+    })
+}
+
+/// Like [`watch`], but stops if `on_cycle` returns `false`.
+fn watch_while<S: Subject>(subject: &S, experiment: &Experiment, on_cycle: &mut dyn FnMut(&Round) -> bool) -> Outcome {
     assert!(experiment.nodes >= 2, "an experiment needs at least two nodes");
     let node = |i: u32| subject.node(PeerId(u64::from(i) + 1));
     let overlay = subject.overlay(experiment);
@@ -180,7 +190,9 @@ pub fn watch<S: Subject>(subject: &S, experiment: &Experiment, mut on_cycle: imp
         outcome.record_delays(&round);
         let quiet = || !cycles.has_in_flight() && cycles.live().all(|protocol| subject.is_quiet(protocol));
         outcome.over = experiment.is_over::<S>(&round, quiet);
-        on_cycle(&round);
+        if !on_cycle(&round) {
+            break;
+        }
     }
     cycles.protocols().for_each(|protocol| totals.add(subject, protocol));
     let MessageStats { delivered, wasted, .. } = cycles.stats();
@@ -210,7 +222,7 @@ fn count<S: Subject>(subject: &S, true_average: TrueAverage, cycles: &Cycles<S::
 impl Experiment {
     /// The valid range for the number of nodes.
     pub const NODES: RangeInclusive<u32> = 2..=10_000_000;
-    /// The default horizon, in cycles.
+    /// The default horizon, in cycles. The command line treats it as [adaptive](Horizon::Adaptive).
     pub const HORIZON: u64 = 1000;
 
     /// Returns the node at which the item is injected.

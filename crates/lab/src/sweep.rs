@@ -5,58 +5,39 @@
 //! and each of n [`Shard`]s takes every n-th run.
 //!
 //! Each run produces a [`Row`] that identifies its sweep and cell. Rows are emitted in run order regardless of the number of
-//! threads, so an interrupted output file is a prefix of the complete one. [`report`] merges and summarises rows.
+//! threads. [`Sweep::find`] identifies the rows of an earlier sweep that a larger one can reuse, and [`report`] merges and
+//! summarises rows.
 
 mod axis;
+mod cell;
 mod picture;
 pub mod report;
+mod reuse;
 mod row;
 mod shard;
 
-use crate::experiment::{Experiment, Outcome, Runnable, Setup};
+use crate::experiment::{Experiment, Horizon, Outcome, Runnable, Setup};
 use bruit_proto::mix;
 use bruit_sim::runner;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub use axis::Axis;
+pub use cell::Cell;
 pub use picture::picture;
+pub use reuse::Match;
 pub use row::Row;
 pub use shard::Shard;
-
-/// One point of the grid. The seed of its experiment is the seed of its first run.
-#[derive(Clone, Debug)]
-pub struct Cell {
-    /// The protocol and its settings.
-    pub setup: Setup,
-    /// The cluster size, seed and faults.
-    pub experiment: Experiment,
-}
-
-impl Cell {
-    fn with(&self, key: &str, value: &str) -> Result<Cell, String> {
-        let mut cell = self.clone();
-        if !cell.experiment.set(key, value)? {
-            cell.setup.set(key, value)?;
-        }
-        Ok(cell)
-    }
-
-    fn seeded(&self, seed: u64) -> Cell {
-        Cell { setup: self.setup.clone(), experiment: Experiment { seed, ..self.experiment } }
-    }
-
-    /// Returns the command that runs this cell, which also identifies it uniquely.
-    pub fn command(&self) -> String {
-        self.experiment.command(&self.setup)
-    }
-}
 
 /// A list of cells and the number of runs per cell.
 #[derive(Clone, Debug)]
 pub struct Sweep {
     name: String,
     cells: Vec<Cell>,
+    /// The position of each cell, by its key.
+    index: BTreeMap<String, usize>,
+    varied_settings: Vec<String>,
     runs: u64,
+    horizon: Horizon,
 }
 
 impl Sweep {
@@ -79,16 +60,29 @@ impl Sweep {
             let product = cells.iter().flat_map(|cell| values.iter().map(|value| cell.with(key, value)));
             cells = product.collect::<Result<_, String>>()?;
         }
-        let mut seen = BTreeSet::new();
-        for cell in &cells {
+        let mut index = BTreeMap::new();
+        for (position, cell) in cells.iter().enumerate() {
             Runnable::new(&cell.setup, &cell.experiment).map_err(|error| format!("{}: {error}", cell.setup))?;
-            if !seen.insert(cell.command()) {
+            if index.insert(cell.key(), position).is_some() {
                 return Err(format!("duplicate cell: {}", cell.command()));
             }
         }
         let commands = cells.iter().flat_map(|cell| cell.command().into_bytes());
         let hash = commands.fold(mix(runs), |hash, byte| mix(hash ^ u64::from(byte)));
-        Ok(Sweep { name: format!("{hash:016x}"), cells, runs })
+        let varied_settings = varied_settings(&cells, axes);
+        Ok(Sweep { name: format!("{hash:016x}"), cells, index, varied_settings, runs, horizon: Horizon::Fixed })
+    }
+
+    /// Sets how the horizon limits the runs. By default it is fixed.
+    #[must_use]
+    pub fn with_horizon(self, horizon: Horizon) -> Sweep {
+        Sweep { horizon, ..self }
+    }
+
+    /// Returns the protocol settings that are varied, preceded by `protocol` if there are several protocols. Unlike the
+    /// experiment options, they are not fields of a [`Row`], but available through [`Row::setting`].
+    pub fn varied_settings(&self) -> &[String] {
+        &self.varied_settings
     }
 
     /// Returns the name of the sweep, a hash of its cells and run count. Sweeps with the same name are identical.
@@ -124,7 +118,16 @@ impl Sweep {
 
     fn outcome(&self, run: u64) -> Outcome {
         let Cell { setup, experiment } = self.cell(run);
-        Runnable::new(&setup, &experiment).expect("validated by Sweep::new").watch(&experiment, |_| {})
+        let runnable = Runnable::new(&setup, &experiment).expect("validated by Sweep::new");
+        self.horizon.run(&runnable, &setup, &experiment, |_, _| {})
+    }
+
+    /// Returns the row for a run that had `outcome`.
+    ///
+    /// # Panics
+    /// Panics if the run number is out of range.
+    pub fn row(&self, run: u64, outcome: &Outcome) -> Row {
+        Row::new(self, run, &self.cell(run), outcome)
     }
 
     /// Executes `runs` on `threads` threads. Calls `on_row` with each row in the order of `runs`, and stops if it returns
@@ -140,7 +143,7 @@ impl Sweep {
             while let Some(outcome) = out_of_order.remove(&next) {
                 let run = runs[next as usize];
                 next += 1;
-                if !on_row(Row::new(self, run, &self.cell(run), &outcome)) {
+                if !on_row(self.row(run, &outcome)) {
                     // Discard the results of runs that are still in progress.
                     next = u64::MAX;
                     return false;
@@ -149,4 +152,16 @@ impl Sweep {
             true
         });
     }
+}
+
+/// Returns `protocol` if it differs between the cells, then the protocol settings that differ or are axes, sorted by name.
+fn varied_settings(cells: &[Cell], axes: &[Axis]) -> Vec<String> {
+    let first: BTreeMap<&str, &str> = cells[0].setup.settings().collect();
+    let mut keys: BTreeSet<&str> = axes.iter().map(|axis| axis.key.as_str()).filter(|key| first.contains_key(key)).collect();
+    for cell in cells {
+        let settings: BTreeMap<&str, &str> = cell.setup.settings().collect();
+        keys.extend(first.keys().chain(settings.keys()).filter(|key| first.get(*key) != settings.get(*key)));
+    }
+    let protocol = cells.iter().any(|cell| cell.setup.name != cells[0].setup.name).then_some("protocol");
+    protocol.into_iter().chain(keys).map(str::to_owned).collect()
 }

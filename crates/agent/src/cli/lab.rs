@@ -9,7 +9,7 @@ mod sweep;
 
 use super::{Ppm, percent, seed};
 use bruit_lab::article::CLAIMS;
-use bruit_lab::experiment::{Churn, Crash, Experiment, Latency, Partition, Setup};
+use bruit_lab::experiment::{Churn, Crash, Experiment, Horizon, Latency, Partition, Setup};
 use clap::builder::PossibleValuesParser;
 use clap::{Args, Subcommand};
 use std::path::PathBuf;
@@ -50,7 +50,7 @@ pub(crate) enum Lab {
     Sweep(SweepOptions),
     /// Summarise the results of a sweep.
     ///
-    /// Shows the mean and standard error for each combination, as a table or a plot.
+    /// Shows the mean and standard error for each combination, as a table or a plot. An unfinished sweep is marked as such.
     Report(ReportOptions),
     /// Test common claims about gossip.
     ///
@@ -140,9 +140,9 @@ pub(crate) struct WorldOptions {
     /// are synchronous.
     #[arg(long)]
     pub(crate) latency: Option<Latency>,
-    /// The maximum number of cycles.
-    #[arg(long, default_value_t = Experiment::HORIZON)]
-    pub(crate) horizon: u64,
+    /// The maximum number of cycles. By default, a run has 1000 cycles, and more for as long as the item reaches new nodes.
+    #[arg(long)]
+    pub(crate) horizon: Option<u64>,
     /// The random seed, or `random` to choose and print one.
     #[arg(long, default_value = "1", value_parser = seed)]
     pub(crate) seed: u64,
@@ -152,7 +152,13 @@ impl WorldOptions {
     /// Returns the experiment that these options describe.
     pub(crate) fn experiment(&self) -> Experiment {
         let WorldOptions { nodes, loss, crash, churn: Churn(churn_ppm), cut, latency, horizon, seed } = *self;
+        let horizon = horizon.unwrap_or(Experiment::HORIZON);
         Experiment { nodes, seed, loss_ppm: loss.0, crash, churn_ppm, cut, latency, horizon }
+    }
+
+    /// Returns how the horizon limits a run.
+    pub(crate) fn horizon(&self) -> Horizon {
+        self.horizon.map_or(Horizon::Adaptive, |_| Horizon::Fixed)
     }
 }
 

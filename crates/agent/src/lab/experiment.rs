@@ -4,7 +4,7 @@ use crate::cli::{Format, RunOptions};
 use crate::lab::memory;
 use crate::output;
 use anyhow::Result;
-use bruit_lab::experiment::{Experiment, Outcome, Round, Runnable, Setup, Share};
+use bruit_lab::experiment::{Experiment, Horizon, Outcome, Round, Runnable, Setup, Share};
 use serde::Serialize;
 use std::process::ExitCode;
 
@@ -34,7 +34,8 @@ struct CycleReport<'a> {
 
 impl<'a> Report<'a> {
     fn new(setup: &Setup, experiment: &Experiment, outcome: &'a Outcome) -> Self {
-        Report { setup: setup.to_string(), seed: experiment.seed, outcome, hash: None, replay: experiment.command(setup) }
+        let replay = experiment.lasting(outcome.cycles).command(setup);
+        Report { setup: setup.to_string(), seed: experiment.seed, outcome, hash: None, replay }
     }
 }
 
@@ -42,21 +43,14 @@ impl<'a> Report<'a> {
 pub(crate) fn run(options: &RunOptions, format: Format) -> Result<ExitCode> {
     let setup = options.setup.as_ref().expect("clap requires a setup if there is no subcommand");
     let experiment = options.world.experiment();
-    let step = |round: &Round, hash: Option<u64>| {
+    let (known, mut hash) = (read(setup, &experiment), None);
+    memory::ensure_fits([(setup, &experiment)], 1);
+    let outcome = options.world.horizon().run(&known, setup, &experiment, |round, so_far| {
+        hash = so_far;
         if options.step {
             show(round, hash, format);
         }
-    };
-    let (known, mut hash) = (read(setup, &experiment), None);
-    memory::ensure_fits([(setup, &experiment)], 1);
-    let outcome = match known.is_timed(&experiment) {
-        false => known.watch(&experiment, |round| step(round, None)),
-        true => known.run_timed(&experiment, |course| {
-            hash = Some(course.hash);
-            step(&course.round, hash);
-            true
-        }),
-    };
+    });
     let mut report = Report { hash: hash.map(hex), ..Report::new(setup, &experiment, &outcome) };
     if options.step {
         report.replay.push_str(" --step");
@@ -78,7 +72,7 @@ pub(crate) fn run(options: &RunOptions, format: Format) -> Result<ExitCode> {
 }
 
 /// Runs `lab compare` for protocols.
-pub(crate) fn compare(setups: &[Setup], experiment: &Experiment, format: Format) -> Result<ExitCode> {
+pub(crate) fn compare(setups: &[Setup], experiment: &Experiment, horizon: Horizon, format: Format) -> Result<ExitCode> {
     let known: Vec<Runnable> = setups.iter().map(|setup| read(setup, experiment)).collect();
     memory::ensure_fits(setups.iter().map(|setup| (setup, experiment)), 1);
     let names: Vec<String> = setups.iter().map(Setup::display_name).collect();
@@ -89,10 +83,10 @@ pub(crate) fn compare(setups: &[Setup], experiment: &Experiment, format: Format)
         let error = if estimates { "   error" } else { "" };
         println!("{:width$}  residue  traffic messages  wasted   t50    t99   last cycles{error}", "");
     }
-    let mut over = true;
+    let mut cut_off = Vec::new();
     for ((known, setup), name) in known.iter().zip(setups).zip(&names) {
-        let outcome = known.watch(experiment, |_| {});
-        over &= outcome.over;
+        let outcome = horizon.run(known, setup, experiment, |_, _| {});
+        cut_off.extend(cut_off_note(&outcome).map(|note| (name, note)));
         match format {
             Format::Json => output::json(&Report::new(setup, experiment, &outcome)),
             Format::Text => println!("{name:width$}  {}", columns(&outcome, estimates)),
@@ -101,8 +95,9 @@ pub(crate) fn compare(setups: &[Setup], experiment: &Experiment, format: Format)
     if format == Format::Text {
         let caveats = known.iter().zip(&names).filter_map(|(known, name)| Some((name, known.caveat(experiment)?)));
         caveats.for_each(|(name, caveat)| println!("{name}: {caveat}"));
+        cut_off.iter().for_each(|(name, note)| println!("{name}: {note}"));
     }
-    Ok(output::exit_code(over))
+    Ok(output::exit_code(cut_off.is_empty()))
 }
 
 /// Resolves a protocol and its settings, or exits with a usage error.
@@ -148,7 +143,7 @@ fn percent(error: f64) -> String {
 
 /// Prints the results of a run.
 pub(crate) fn print(outcome: &Outcome) {
-    let Outcome { residue, traffic, messages, wasted, found, t50, t99, last, error, cycles, over } = *outcome;
+    let Outcome { residue, traffic, messages, wasted, found, t50, t99, last, error, cycles, .. } = *outcome;
     println!("residue {residue:.5}  traffic {traffic:.3}  messages {messages:.3} per node");
     println!("t50 {}  t99 {}  last {}  of {cycles} cycles", format_cycles(t50), format_cycles(t99), format_cycles(Some(last)));
     if wasted > 0.0 {
@@ -160,11 +155,18 @@ pub(crate) fn print(outcome: &Outcome) {
     if let Some(error) = error {
         println!("estimates off by {} of the average", percent(error));
     }
-    match error {
-        _ if over => {}
-        None => println!("the item was still spreading at the horizon"),
-        Some(_) => println!("some estimates had not reached the required accuracy at the horizon"),
+    if let Some(note) = cut_off_note(outcome) {
+        println!("{note}");
     }
+}
+
+/// Returns the warning for a run that its horizon cut off.
+fn cut_off_note(outcome: &Outcome) -> Option<String> {
+    let state = match outcome.error {
+        None => "the item was still spreading",
+        Some(_) => "some estimates had not reached the required accuracy",
+    };
+    (!outcome.over).then(|| format!("cut off after {} cycles: {state} at the horizon; raise it with --horizon", outcome.cycles))
 }
 
 /// Formats the results as a table row. `estimates` adds a column for the error.

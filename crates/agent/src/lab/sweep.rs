@@ -1,51 +1,66 @@
 //! `bruit lab sweep`, `bruit lab report`, and `bruit lab replay` for a run of a sweep.
 
+mod file;
 mod report;
+mod shards;
 pub(crate) mod table;
 
 use crate::cli::{Format, ReplayOptions, SweepOptions};
-use crate::files::UnusableFile;
 use crate::lab::experiment::{print, show};
 use crate::lab::memory;
 use crate::output::{self, progress, threads};
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use bruit_daemon::BAD_CONFIG;
-use bruit_lab::experiment::{Outcome, Runnable};
+use bruit_lab::experiment::{Horizon, Runnable};
 use bruit_lab::sweep::{Cell, Row, Sweep};
+use file::SweepFile;
 use serde_json::json;
-use std::fs::{File, OpenOptions};
-use std::io::{ErrorKind, Seek, SeekFrom, Write, stdout};
+use std::collections::BTreeMap;
+use std::io::{ErrorKind, Write, stdout};
 use std::path::Path;
 use std::process::ExitCode;
-use table::Kind;
+use table::{Kind, Layout, Record, Table};
 
 pub(crate) use report::report;
-
-/// The prefix of every JSON row.
-const JSON_ROW_PREFIX: &[u8] = b"{\"sweep\":\"";
 
 /// Runs `lab sweep`.
 pub(crate) fn run(options: &SweepOptions, format: Format) -> Result<ExitCode> {
     let sweep = Sweep::new(&options.setup, &options.world.experiment(), &options.vary, options.runs);
-    let sweep = sweep.unwrap_or_else(|error| output::usage_error(&error));
-    let runs = sweep.runs_in(options.shard);
-    let threads = options.threads.map_or_else(threads, usize::from);
-    memory::ensure_fits(sweep.cells().iter().map(|cell| (&cell.setup, &cell.experiment)), threads.min(runs.len()));
-    let Some(path) = &options.to else {
-        let kind = if format == Format::Json { Kind::JsonLines } else { Kind::Csv };
-        let mut out = stdout().lock();
-        return match out.write_all(&kind.head()?).map_err(Into::into).and_then(|()| write(&sweep, &runs, threads, kind, &mut out))
-        {
+    let horizon = if options.vary.iter().any(|axis| axis.key == "horizon") { Horizon::Fixed } else { options.world.horizon() };
+    let sweep = sweep.unwrap_or_else(|error| output::usage_error(&error)).with_horizon(horizon);
+    let threads = options.threads.map_or_else(threads, usize::from).min(sweep.runs_in(options.shard).len());
+    memory::ensure_fits(sweep.cells().iter().map(|cell| (&cell.setup, &cell.experiment)), threads);
+    match &options.to {
+        Some(path) => to_file(&sweep, options, threads, path),
+        None => match to_stdout(&sweep, options, threads, format) {
             Err(error) if is_broken_pipe(&error) => Ok(ExitCode::SUCCESS),
             done => done.context("cannot write to standard output").map(|()| ExitCode::SUCCESS),
-        };
-    };
-    match open(path, &sweep, &runs) {
-        Ok((kind, mut file, done)) => write(&sweep, &runs[done..], threads, kind, &mut file)
-            .context(UnusableFile::new("write", path))
-            .map(|()| ExitCode::SUCCESS),
-        Err(error) => Ok(bad_file(&error)),
+        },
     }
+}
+
+fn to_stdout(sweep: &Sweep, options: &SweepOptions, threads: usize, format: Format) -> Result<()> {
+    let layout = Layout::new(if format == Format::Json { Kind::JsonLines } else { Kind::Csv }, sweep, options.shard, &[]);
+    let mut out = stdout().lock();
+    out.write_all(&layout.head()?)?;
+    let write = |row| Ok(out.write_all(&layout.line(&Record { row, extra: BTreeMap::new() })?)?);
+    execute(sweep, &sweep.runs_in(options.shard), threads, write)
+}
+
+fn to_file(sweep: &Sweep, options: &SweepOptions, threads: usize, path: &Path) -> Result<ExitCode> {
+    let name = path.display();
+    match SweepFile::open(path, sweep, options.shard) {
+        Err(error) => return Ok(bad_file(&error)),
+        Ok(None) => eprintln!("bruit: {name} already has these runs and more, and was left unchanged"),
+        Ok(Some((mut file, missing))) => {
+            if file.repeated() > 0 {
+                eprintln!("bruit: repeating {} runs in {name} that were cut off while they made progress", file.repeated());
+            }
+            execute(sweep, &missing, threads, |row| file.append(row))?;
+            file.save()?;
+        }
+    }
+    Ok(ExitCode::SUCCESS)
 }
 
 /// Returns whether the reader has closed the pipe.
@@ -59,53 +74,27 @@ fn bad_file(error: &anyhow::Error) -> ExitCode {
     ExitCode::from(BAD_CONFIG)
 }
 
-/// Opens or creates a sweep's file for appending. Returns its format, the file, and how many of `runs` it already contains.
-fn open(path: &Path, sweep: &Sweep, runs: &[u64]) -> Result<(Kind, File, usize)> {
-    let name = path.display();
-    let kind = Kind::of(path).with_context(|| format!("{name}: the file name must end in .csv or .jsonl"))?;
-    let exists = path.exists();
-    let (rows, complete_bytes) = if exists { kind.read(path)? } else { (Vec::new(), 0) };
-    ensure!(complete_bytes > 0 || !exists || is_beginning(path, kind)?, "{name} is not a sweep file");
-    for (k, row) in rows.iter().enumerate() {
-        ensure!(row.sweep == sweep.name(), "{name} belongs to another sweep: it contains\n  {}", row.replay);
-        match runs.get(k) {
-            Some(run) if *run == row.run => {}
-            Some(run) => bail!("{name} belongs to another shard: found run {}, expected run {run}", row.run),
-            None => bail!("{name} belongs to another shard: run {} is not part of this one", row.run),
-        }
-    }
-    let prepare = || {
-        let mut file = OpenOptions::new().create(true).truncate(false).write(true).open(path)?;
-        file.set_len(complete_bytes)?;
-        file.seek(SeekFrom::End(0))?;
-        if complete_bytes == 0 {
-            file.write_all(&kind.head()?)?;
-        }
-        anyhow::Ok(file)
-    };
-    Ok((kind, prepare().context(UnusableFile::new("write", path))?, rows.len()))
-}
-
-/// Returns whether a file without a complete line could be the start of a sweep's file.
-fn is_beginning(path: &Path, kind: Kind) -> Result<bool> {
-    let text = std::fs::read(path)?;
-    Ok(match kind {
-        Kind::Csv => kind.head()?.starts_with(&text),
-        Kind::JsonLines => text.starts_with(JSON_ROW_PREFIX) || JSON_ROW_PREFIX.starts_with(&text),
-    })
-}
-
 /// Executes the runs, and writes each row as it completes.
-fn write(sweep: &Sweep, runs: &[u64], threads: usize, kind: Kind, out: &mut impl Write) -> Result<()> {
+fn execute(sweep: &Sweep, runs: &[u64], threads: usize, mut write: impl FnMut(Row) -> Result<()>) -> Result<()> {
     let bar = progress(runs.len() as u64, "runs");
-    let mut result = Ok(());
+    let (mut result, mut cut_off) = (Ok(()), 0);
     sweep.run(runs, threads, |row| {
-        result = kind.line(&row).and_then(|line| Ok(out.write_all(&line)?));
+        cut_off += u64::from(!row.over);
+        result = write(row);
         bar.inc(1);
         result.is_ok()
     });
     bar.finish_and_clear();
+    if let Some(note) = cut_off_note(cut_off) {
+        eprintln!("bruit: {note}");
+    }
     result
+}
+
+/// Returns the warning for this number of runs that the horizon cut off, if there are any.
+fn cut_off_note(runs: u64) -> Option<String> {
+    let subject = if runs == 1 { "1 run was".to_owned() } else { format!("{runs} runs were") };
+    (runs > 0).then(|| format!("{subject} cut off by the horizon; a larger --horizon may change the results"))
 }
 
 /// Replays one run of a sweep. Prints its cycles and results, and whether they match the file.
@@ -115,8 +104,9 @@ pub(crate) fn replay(options: &ReplayOptions, format: Format) -> Result<ExitCode
         Err(error) => return Ok(bad_file(&error)),
     };
     let known = Runnable::new(&setup, &experiment).unwrap_or_else(|error| output::usage_error(&error));
+    memory::ensure_fits([(&setup, &experiment)], 1);
     let outcome = known.watch(&experiment, |round| show(round, None, format));
-    let same = is_same(&outcome, &row.outcome());
+    let same = row.has_outcome(&outcome);
     match format {
         Format::Json => output::json(&json!({ "run": row.run, "outcome": outcome, "same": same, "replay": row.replay })),
         Format::Text => {
@@ -131,8 +121,7 @@ pub(crate) fn replay(options: &ReplayOptions, format: Format) -> Result<ExitCode
 /// Finds the run that the options select.
 fn find(options: &ReplayOptions) -> Result<(Row, Cell)> {
     let name = options.file.display();
-    let kind = Kind::of(&options.file).with_context(|| format!("{name} is not a sweep file"))?;
-    let (mut rows, _) = kind.read(&options.file)?;
+    let mut rows: Vec<Row> = Table::read(&options.file)?.records.into_iter().map(|record| record.row).collect();
     let at = match options.run {
         Some(run) => rows.iter().position(|row| row.run == run).with_context(|| format!("{name} has no run {run}"))?,
         None => {
@@ -143,15 +132,4 @@ fn find(options: &ReplayOptions) -> Result<(Row, Cell)> {
     let row = rows.swap_remove(at);
     let cell = row.cell().map_err(|error| anyhow::anyhow!("{name}, run {}: {error}", row.run))?;
     Ok((row, cell))
-}
-
-/// Compares two outcomes, allowing for the error that JSON parsers may introduce in a number's last digit.
-fn is_same(one: &Outcome, other: &Outcome) -> bool {
-    let near = |a: f64, b: f64| (a - b).abs() <= 1e-12 * a.abs();
-    let Outcome { residue, traffic, messages, error, .. } = *other;
-    near(one.residue, residue)
-        && near(one.traffic, traffic)
-        && near(one.messages, messages)
-        && near(one.error.unwrap_or(-1.0), error.unwrap_or(-1.0))
-        && *one == Outcome { residue: one.residue, traffic: one.traffic, messages: one.messages, error: one.error, ..*other }
 }

@@ -307,7 +307,14 @@ fn rumor_run_is_printed_by_cycle_and_its_replay_command_reproduces_it() {
     for invalid in [["--k", "0"], ["--copies", "2"], ["--exchange", "up"], ["--crash", "half"], ["--cut", "8..3"]] {
         assert_exit(&bruit(&[&["lab", "run", "rumor"][..], &invalid].concat()), 2);
     }
-    assert_exit(&bruit(&["lab", "run", "rumor", "--horizon", "2"]), 1);
+    for command in ["run", "compare"] {
+        let cut_off = bruit(&["lab", command, "rumor", "--horizon", "2"]);
+        assert_exit(&cut_off, 1);
+        assert!(text(&cut_off.stdout).contains("cut off after 2 cycles: the item was still spreading at the horizon"));
+        let slow = bruit(&["lab", command, "direct-mail:burst=1", "--nodes", "1100", "-o", "json"]);
+        assert_exit(&slow, 0);
+        assert!(lines(&slow)[0]["residue"] == 0.0 && text(&slow.stdout).contains("--horizon 1099 "), "{}", text(&slow.stdout));
+    }
 }
 
 #[test]

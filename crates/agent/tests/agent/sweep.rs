@@ -1,7 +1,9 @@
 //! `bruit lab sweep`: result files, resuming, shards, reports and replay.
 
+mod extend;
 mod kubernetes;
 mod slurm;
+mod spreadsheet;
 
 use crate::share::low_priority;
 use serde_json::Value;
@@ -108,14 +110,17 @@ fn shards_merge_and_inconsistent_files_are_rejected() {
     let cells: Vec<Value> =
         folder.succeeds("report whole.csv -o json").lines().map(|l| serde_json::from_str(l).expect("JSON")).collect();
     assert!(cells.len() == 12 && cells.iter().all(|cell| cell["runs"] == 4 && cell["traffic"]["error"].is_f64()), "{cells:?}");
-    let missing = folder.fails("report 0.csv 1.csv 2.csv 4.csv", 78);
-    assert!(missing.contains("9 of 48 runs are missing: 3, 8, 13, 18, 23, 28, 33, 38, ..."), "{missing}");
+    let missing = folder.succeeds("report 0.csv 1.csv 2.csv 4.csv");
+    assert!(missing.contains("unfinished sweep: 9 of 48 runs are missing: 3, 8, 13, 18, 23, 28, 33, 38, ..."), "{missing}");
     let duplicated = folder.fails("report whole.csv 4.csv", 78);
     assert!(duplicated.contains("9 of 48 runs are duplicated: 4, 9,"), "{duplicated}");
     let other = folder.fails("sweep rumor --runs 2 --to whole.csv", 78);
-    assert!(other.contains("whole.csv belongs to another sweep: it contains\n  bruit lab run gossip:k=1 --nodes 100"), "{other}");
+    assert!(
+        other.contains("whole.csv belongs to another sweep: k is 1 in the file, but unset in this command; nodes"),
+        "{other}"
+    );
     let shard = folder.fails(&format!("{SWEEP} --shard 1/5 --to 0.csv"), 78);
-    assert!(shard.contains("0.csv belongs to another shard: found run 0, expected run 1"), "{shard}");
+    assert!(shard.contains("0.csv belongs to another shard: it was written with --shard 0/5"), "{shard}");
     folder.succeeds("sweep rumor --runs 2 --to other.csv");
     assert!(folder.fails("report whole.csv other.csv", 78).contains("the rows belong to two different sweeps"));
     folder.write("notes.csv", "some notes");
@@ -123,9 +128,11 @@ fn shards_merge_and_inconsistent_files_are_rejected() {
     assert_eq!(folder.read("notes.csv"), "some notes");
     folder.write("case.jsonl", "{\"seed\": 1}");
     assert!(folder.fails(&format!("{SWEEP} --to case.jsonl"), 78).contains("case.jsonl is not a sweep file"));
-    folder.succeeds("sweep rumor --vary horizon=2,50 --runs 2 --to short.csv");
+    let warning = folder.fails("sweep rumor --vary horizon=2,50 --runs 2 --to short.csv", 0);
+    assert!(warning.contains("2 runs were cut off by the horizon"), "{warning}");
     let short = folder.succeeds("report short.csv");
-    assert!(short.starts_with("set-up  nodes  loss  horizon  runs") && short.contains("  2        2, 2 unfinished  "), "{short}");
+    assert!(short.starts_with("set-up  nodes  loss  horizon  runs") && short.contains("  2        2, 2 cut off  "), "{short}");
+    assert!(short.contains("\n2 runs were cut off by the horizon"), "{short}");
     folder.write("notes.jsonl", "{\"run\": 1}\n");
     assert!(folder.fails("report notes.jsonl", 78).contains("notes.jsonl is not a sweep file: line 1: missing field"));
     assert!(folder.fails(&format!("{SWEEP} --to it.txt"), 78).contains("it.txt: the file name must end in .csv or .jsonl"));

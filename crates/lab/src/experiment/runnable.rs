@@ -41,16 +41,22 @@ impl Runnable {
     /// # Panics
     /// Panics if there are fewer than two nodes.
     pub fn watch(&self, experiment: &Experiment, mut on_cycle: impl FnMut(&Round)) -> Outcome {
+        self.run_while(experiment, &mut |round, _| {
+            if round.cycle > 0 {
+                on_cycle(round);
+            }
+            true
+        })
+    }
+
+    /// Like [`watch`](Self::watch), but stops if `on_cycle` returns `false`. A timed simulation also reports time zero, and
+    /// passes the hash of the run so far.
+    pub(super) fn run_while(&self, experiment: &Experiment, on_cycle: &mut dyn FnMut(&Round, Option<u64>) -> bool) -> Outcome {
         match self {
             Runnable::Standalone(standalone) if !self.is_timed(experiment) => {
-                standalone.subject().in_cycles(experiment, &mut on_cycle)
+                standalone.subject().in_cycles(experiment, &mut |round| on_cycle(round, None))
             }
-            _ => self.run_timed(experiment, |trace| {
-                if trace.round.cycle > 0 {
-                    on_cycle(&trace.round);
-                }
-                true
-            }),
+            _ => self.run_timed(experiment, |trace| on_cycle(&trace.round, Some(trace.hash))),
         }
     }
 

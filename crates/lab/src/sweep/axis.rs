@@ -15,8 +15,9 @@ impl FromStr for Axis {
     fn from_str(text: &str) -> Result<Axis, String> {
         let invalid_value = || format!("invalid axis {text:?}: expected a setting and its values, such as k=1,2 or k=1..5");
         let (key, values) = text.split_once('=').ok_or_else(invalid_value)?;
+        let key = key.trim();
         let mut list = Vec::new();
-        for value in values.split(',') {
+        for value in values.split(',').map(str::trim) {
             match range(key, value) {
                 Some((from, to)) if to.saturating_sub(from) < super::Sweep::MAX_RUNS => {
                     list.extend((from..=to).map(|value| value.to_string()));

@@ -61,7 +61,15 @@ fn source(cells: &[Summary]) -> String {
     let exceptions = PLOTTED.iter().filter_map(|(name, _)| {
         Some(format!(" {name} is the mean of the runs that have one: at least {} per point.", fewer(name)?))
     });
-    format!("Means of {runs} runs each, and their standard errors.{}", exceptions.collect::<String>())
+    let means = match cells.first().map_or(0, |cell| cell.missing_in_sweep) {
+        0 => format!("Means of {runs} runs each"),
+        missing => format!("Unfinished sweep: {missing} runs are missing. Means of at least {runs} runs each"),
+    };
+    let cut_off = match cells.iter().map(|cell| cell.unfinished).sum::<u64>() {
+        0 => String::new(),
+        runs => format!(" {runs} runs were cut off by the horizon."),
+    };
+    format!("{means}, and their standard errors.{}{cut_off}", exceptions.collect::<String>())
 }
 
 /// Returns the settings that differ between cells, in order of appearance: protocol settings first, then experiment options.

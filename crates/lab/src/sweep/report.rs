@@ -4,9 +4,8 @@ use super::{Row, Sweep};
 use crate::paper::Mean;
 use bruit_sim::sort_by_key;
 use serde::Serialize;
-use std::collections::BTreeSet;
 
-/// The maximum number of runs that an error message lists.
+/// The maximum number of runs that a message lists.
 const MAX_LISTED: usize = 8;
 
 /// The mean of one metric over several runs.
@@ -55,6 +54,9 @@ pub struct Summary {
     pub runs: u64,
     /// The number of runs that the horizon cut off.
     pub unfinished: u64,
+    /// The number of runs that the sweep still lacks, in this or any other cell.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub missing_in_sweep: u64,
     /// The fraction of live nodes that the item never reached.
     pub residue: Figure,
     /// Copies of the item sent per node.
@@ -77,11 +79,15 @@ pub struct Summary {
     pub cycles: Figure,
 }
 
+fn is_zero(count: &u64) -> bool {
+    *count == 0
+}
+
 impl Summary {
     /// The experiment options that identify a cell.
     pub(super) const WORLD: [&str; 7] = ["nodes", "loss", "churn", "crash", "cut", "latency", "horizon"];
 
-    fn of(rows: &[Row]) -> Summary {
+    fn of(rows: &[Row], missing_in_sweep: u64) -> Summary {
         let Row { setup, nodes, loss, crash, churn, cut, latency, horizon, .. } = rows[0].clone();
         let all = |figure: fn(&Row) -> f64| Figure::of(rows.iter().map(figure));
         Summary {
@@ -95,6 +101,7 @@ impl Summary {
             horizon,
             runs: rows.len() as u64,
             unfinished: rows.iter().filter(|row| !row.over).count() as u64,
+            missing_in_sweep,
             residue: all(|row| row.residue),
             traffic: all(|row| row.traffic),
             messages: all(|row| row.messages),
@@ -156,40 +163,50 @@ impl Summary {
     }
 }
 
-/// Summarises each cell of a sweep from all of its rows, which may be in any order.
+/// The summary of a sweep.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Report {
+    /// The cells that have at least one run, in the order of the sweep.
+    pub cells: Vec<Summary>,
+    /// If the sweep is unfinished, a description of the runs that are missing.
+    pub missing: Option<String>,
+}
+
+/// Summarises each cell of a sweep from its rows, which may be in any order and incomplete.
 ///
 /// # Errors
-/// Returns an error if rows are missing, duplicated or from different sweeps.
-pub fn report(mut rows: Vec<Row>) -> Result<Vec<Summary>, String> {
-    sort_by_key(&mut rows, |row| row.run);
+/// Returns an error if there are no rows, or if they are duplicated or from different sweeps.
+pub fn report(mut rows: Vec<Row>) -> Result<Report, String> {
+    // Extending a sweep can assign a run to another shard, which may repeat it. The earlier copy is then redundant.
+    let is_reassigned = |row: &Row| row.shard.is_some_and(|shard| !shard.contains(row.run));
+    sort_by_key(&mut rows, |row| (row.run, is_reassigned(row)));
     let Some(first) = rows.first() else { return Err("the input contains no runs".into()) };
     if let Some(other) = rows.iter().find(|row| (&row.sweep, row.of) != (&first.sweep, first.of)) {
+        let [one, other] = [first, other].map(|row| format!("{} runs, including\n  {}", row.of, row.replay.escape_debug()));
         return Err(format!(
-            "the rows belong to two different sweeps: one contains\n  {}\nand the other\n  {}",
-            first.replay, other.replay
+            "the rows belong to two different sweeps: one has {one}\nand the other {other}\nIf a sweep was extended, run the \
+             new command for each of its shards"
         ));
     }
     if let Some(other) = rows.iter().find(|row| row.run >= row.of || row.of > Sweep::MAX_RUNS) {
         return Err(format!("run {} of {} is out of range", other.run, other.of));
     }
+    let of = first.of;
+    rows.dedup_by(|row, kept| row.run == kept.run && is_reassigned(row) && row.has_outcome(&kept.outcome()));
     let duplicates = rows.windows(2).filter(|pair| pair[0].run == pair[1].run).map(|pair| pair[0].run);
-    reject_runs(duplicates, first.of, "duplicated")?;
-    let present: BTreeSet<u64> = rows.iter().map(|row| row.run).collect();
-    reject_runs((0..first.of).filter(|run| !present.contains(run)), first.of, "missing")?;
-    let cell_key = |row: &Row| {
-        let Row { setup, nodes, loss, crash, churn, cut, latency, horizon, .. } = row.clone();
-        (setup, nodes, loss, crash, churn, cut, latency, horizon)
-    };
-    Ok(rows.chunk_by(|one, next| cell_key(one) == cell_key(next)).map(Summary::of).collect())
+    if let Some(duplicated) = list_runs(duplicates, of, "duplicated") {
+        return Err(duplicated);
+    }
+    let missing = list_runs((0..of).filter(|run| rows.binary_search_by_key(run, |row| row.run).is_err()), of, "missing");
+    // Within a cell, run numbers and seeds count up together. The next cell starts with the first seed again.
+    let cells = rows.chunk_by(|one, next| one.run.wrapping_sub(one.seed) == next.run.wrapping_sub(next.seed));
+    Ok(Report { cells: cells.map(|cell| Summary::of(cell, of - rows.len() as u64)).collect(), missing })
 }
 
-/// Returns an error that lists `runs` and their `problem`, unless there are none.
-fn reject_runs(mut runs: impl Iterator<Item = u64>, of: u64, problem: &str) -> Result<(), String> {
+/// Lists `runs` and their `problem`, unless there are none.
+fn list_runs(mut runs: impl Iterator<Item = u64>, of: u64, problem: &str) -> Option<String> {
     let listed: Vec<String> = runs.by_ref().take(MAX_LISTED).map(|run| run.to_string()).collect();
     let more = runs.count();
     let (count, listed) = (listed.len() + more, listed.join(", ") + if more > 0 { ", ..." } else { "" });
-    match count {
-        0 => Ok(()),
-        _ => Err(format!("{count} of {of} runs are {problem}: {listed}")),
-    }
+    (count > 0).then(|| format!("{count} of {of} runs are {problem}: {listed}"))
 }

@@ -1,4 +1,4 @@
-use super::{Cell, Sweep};
+use super::{Cell, Shard, Sweep};
 use crate::experiment::{Experiment, Outcome, Setup};
 use serde::{Deserialize, Serialize};
 
@@ -25,7 +25,7 @@ pub struct Row {
     pub cut: Option<String>,
     /// The packet latency.
     pub latency: Option<String>,
-    /// The maximum number of cycles.
+    /// The horizon, in cycles. A run can outlast an [adaptive](crate::experiment::Horizon::Adaptive) one.
     pub horizon: u64,
     /// The seed of the run.
     pub seed: u64,
@@ -53,6 +53,9 @@ pub struct Row {
     pub over: bool,
     /// The command that reproduces the run.
     pub replay: String,
+    /// The shard whose file the row was read from, if that is recorded. It is not one of the fixed columns.
+    #[serde(skip)]
+    pub shard: Option<Shard>,
 }
 
 impl Row {
@@ -83,17 +86,18 @@ impl Row {
             error,
             cycles,
             over,
-            replay: cell.command(),
+            replay: cell.experiment.lasting(cycles).command(&cell.setup),
+            shard: None,
         }
     }
 
-    /// Reconstructs the cell of this run, including its seed.
+    /// Reconstructs the cell of this run, with its seed and a horizon that reproduces it.
     ///
     /// # Errors
     /// Returns an error if a field cannot be parsed.
     pub fn cell(&self) -> Result<Cell, String> {
         let setup: Setup = self.setup.parse()?;
-        let (seed, horizon) = (self.seed, self.horizon);
+        let (seed, horizon) = (self.seed, self.horizon.max(self.cycles));
         let world = Experiment { nodes: 0, seed, loss_ppm: 0, crash: None, churn_ppm: 0, cut: None, latency: None, horizon };
         let mut experiment = world;
         let (nodes, loss, churn) = (self.nodes.to_string(), self.loss.to_string(), self.churn.to_string());
@@ -109,6 +113,24 @@ impl Row {
             experiment.set(key, value)?;
         }
         Ok(Cell { setup, experiment })
+    }
+
+    /// Returns the value of a protocol setting if it is set, or the name of the protocol if `key` is `protocol`.
+    pub fn setting(&self, key: &str) -> Option<&str> {
+        let (name, settings) = self.setup.split_once(':').unwrap_or((&self.setup, ""));
+        let mut all = settings.split(',').filter_map(|setting| setting.split_once('=')).chain([("protocol", name)]);
+        all.find_map(|(other, value)| (other == key).then_some(value))
+    }
+
+    /// Returns whether the run had `outcome`, to the nine decimals or ten digits that a spreadsheet saves.
+    pub fn has_outcome(&self, outcome: &Outcome) -> bool {
+        let numbers = |outcome: &Outcome| {
+            let Outcome { residue, traffic, messages, wasted, found, t50, t99, last, error, .. } = *outcome;
+            [residue, traffic, messages, wasted, found, last].map(Some).into_iter().chain([t50, t99, error])
+        };
+        let near =
+            |(a, b): (Option<f64>, Option<f64>)| a.zip(b).map_or(a == b, |(a, b)| (a - b).abs() <= 1e-9 * a.abs().max(1.0));
+        (self.cycles, self.over) == (outcome.cycles, outcome.over) && numbers(&self.outcome()).zip(numbers(outcome)).all(near)
     }
 
     /// Returns the results of the run.

@@ -1,3 +1,4 @@
+use std::fmt;
 use std::str::FromStr;
 
 /// A subset of the runs of a sweep. `0/4` is the first of four shards.
@@ -7,6 +8,19 @@ pub struct Shard {
     pub index: u64,
     /// The total number of shards.
     pub count: u64,
+}
+
+impl Shard {
+    /// Returns whether the run with this number is assigned to the shard.
+    pub fn contains(self, run: u64) -> bool {
+        run % self.count == self.index
+    }
+}
+
+impl fmt::Display for Shard {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.index, self.count)
+    }
 }
 
 impl Default for Shard {

@@ -14,6 +14,7 @@ mod encryption;
 mod epidemics;
 mod experiment;
 mod group;
+mod horizon;
 mod miss;
 mod multicast;
 mod mutants;

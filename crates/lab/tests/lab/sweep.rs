@@ -64,10 +64,10 @@ fn no_row_is_emitted_after_the_callback_stops_the_sweep() {
 }
 
 #[test]
-fn report_requires_each_run_exactly_once() {
+fn report_lists_missing_runs_and_rejects_duplicates() {
     let sweep = sweep(&["rumor"], &["loss=0,100", "k=1"], 4).expect("valid sweep");
     let rows = rows(&sweep, "0/1", 1);
-    let cells = report(rows.clone()).expect("all rows are present");
+    let cells = report(rows.clone()).expect("all rows are present").cells;
     let mean = rows[..4].iter().map(|row| row.traffic).sum::<f64>() / 4.0;
     let quiet = cells[0].traffic;
     assert!(
@@ -76,10 +76,12 @@ fn report_requires_each_run_exactly_once() {
     );
     let lossy = cells[1].t99;
     assert_eq!((lossy.mean, lossy.runs, cells[1].loss, cells[1].unfinished), (None, 0, 100.0, 0), "total loss ends the run");
-    let same = report(rows.iter().map(|row| Row { traffic: 0.99, ..row.clone() }).collect()).expect("all rows are present");
+    let same = report(rows.iter().map(|row| Row { traffic: 0.99, ..row.clone() }).collect()).expect("all rows are present").cells;
     assert_eq!((same[0].traffic.mean, same[0].traffic.error), (Some(0.99), Some(0.0)));
     let without = |gone: &[u64]| rows.iter().filter(|row| !gone.contains(&row.run)).cloned().collect::<Vec<_>>();
-    assert_eq!(report(without(&[0, 3, 7])), Err("3 of 8 runs are missing: 0, 3, 7".into()));
+    let unfinished = report(without(&[0, 3, 7])).expect("some rows are present");
+    assert_eq!(unfinished.missing.as_deref(), Some("3 of 8 runs are missing: 0, 3, 7"));
+    assert_eq!(unfinished.cells.iter().map(|cell| (cell.runs, cell.missing_in_sweep)).collect::<Vec<_>>(), [(2, 3), (3, 3)]);
     assert_eq!(report([rows.clone(), without(&[1])].concat()), Err("7 of 8 runs are duplicated: 0, 2, 3, 4, 5, 6, 7".into()));
     assert_eq!(report(Vec::new()), Err("the input contains no runs".into()));
     let other = Row { sweep: "another".into(), ..rows[0].clone() };
@@ -94,7 +96,7 @@ fn report_requires_each_run_exactly_once() {
 #[test]
 fn plot_uses_the_numeric_setting_with_the_most_values() {
     let sweep = sweep(&["rumor"], &["exchange=push,pull", "k=1..3"], 2).expect("valid sweep");
-    let cells = report(rows(&sweep, "0/1", 1)).expect("all rows are present");
+    let cells = report(rows(&sweep, "0/1", 1)).expect("all rows are present").cells;
     let plotted = picture(&cells, None, "bruit lab report").expect("k differs");
     let curves: Vec<(&str, Vec<f64>)> = plotted.plots[0]
         .curves
@@ -113,8 +115,9 @@ fn plot_caption_states_the_sample_size() {
     let sweep = sweep(&["rumor:k=3"], &["nodes=60,80"], 4).expect("valid sweep");
     let mut rows = rows(&sweep, "0/1", 1);
     rows.iter_mut().for_each(|row| row.t99 = Some(5.0));
-    let source =
-        |rows: &[Row]| picture(&report(rows.to_vec()).expect("all rows are present"), None, "").expect("nodes differ").source;
+    let source = |rows: &[Row]| {
+        picture(&report(rows.to_vec()).expect("all rows are present").cells, None, "").expect("nodes differ").source
+    };
     assert_eq!(source(&rows), "Means of 4 runs each, and their standard errors.");
     rows[5].t99 = None;
     let fewer = " t99 is the mean of the runs that have one: at least 3 per point.";
@@ -127,6 +130,7 @@ fn invalid_sweeps_are_rejected_with_a_reason() {
         (&["rumor", "mail"][..], &["k=1"][..], 1, "mail:k=1: mail has no setting k"),
         (&["rumor"], &["nodes=1"], 1, "invalid value \"1\" for nodes"),
         (&["rumor"], &["loss=0,0"], 1, "duplicate cell: bruit lab run gossip --nodes 60 --loss 0% --horizon 1000 --seed 5"),
+        (&["rumor"], &["k=2,02"], 1, "duplicate cell: bruit lab run gossip:k=02 --nodes 60 --loss 0% --horizon 1000 --seed 5"),
         (&["rumor:k=2"], &["k=1..2"], 1, "k is set twice"),
         (&["rumor"], &["horizon=1..1000", "nodes=2..1000"], 2, "the total number of runs must be between 1 and 1000000"),
         (&["rumor"], &[], 0, "the total number of runs must be between 1 and 1000000"),

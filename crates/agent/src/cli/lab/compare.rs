@@ -1,5 +1,5 @@
 use crate::cli::{Ppm, percent};
-use bruit_lab::experiment::{Churn, Crash, Experiment, Latency, Partition, Setup};
+use bruit_lab::experiment::{Churn, Crash, Experiment, Horizon, Latency, Partition, Setup};
 use clap::{Args, ValueEnum};
 use std::ops::RangeInclusive;
 
@@ -28,7 +28,7 @@ pub(crate) struct CompareOptions {
     /// The message latency; see `lab run`. Protocols only.
     #[arg(long)]
     latency: Option<Latency>,
-    /// The maximum number of cycles (default 1000). Protocols only.
+    /// The maximum number of cycles; see `lab run`. Protocols only.
     #[arg(long)]
     horizon: Option<u64>,
     /// The random seed.
@@ -74,6 +74,11 @@ impl CompareOptions {
             some if some == self.subjects.len() => self.detectors(detectors),
             _ => Err("cannot compare failure detectors with protocols: list only one kind".into()),
         }
+    }
+
+    /// Returns how the horizon limits a run.
+    pub(crate) fn horizon(&self) -> Horizon {
+        self.horizon.map_or(Horizon::Adaptive, |_| Horizon::Fixed)
     }
 
     fn detectors(&self, detectors: Vec<Detector>) -> Result<Compared, String> {

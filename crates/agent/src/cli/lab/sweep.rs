@@ -19,8 +19,8 @@ pub(crate) struct SweepOptions {
     /// The values of the options that are not varied.
     #[command(flatten)]
     pub(crate) world: WorldOptions,
-    /// Write to this .csv or .jsonl file, skipping the runs that it already has. The default is standard output, as CSV, or as
-    /// JSON lines with -o json.
+    /// Write to this .csv or .jsonl file, skipping the runs that it already has. To extend a sweep, repeat its command with more
+    /// runs or values. The default is standard output, as CSV, or as JSON lines with -o json.
     #[arg(long, value_name = "FILE")]
     pub(crate) to: Option<PathBuf>,
     /// Run only shard I of N, counting from 0. `lab report` merges the shards.

@@ -1,24 +1,31 @@
-use super::bad_file;
-use super::table::Kind;
+use super::table::Table;
+use super::{bad_file, cut_off_note};
 use crate::cli::{Format, ReportOptions};
 use crate::lab::paper::command_line;
 use crate::output;
-use anyhow::{Context, Result, anyhow};
-use bruit_lab::experiment::Setup;
+use anyhow::{Result, anyhow};
+use bruit_lab::experiment::{Runnable, Setup};
 use bruit_lab::plot::format_number;
 use bruit_lab::sweep::picture;
-use bruit_lab::sweep::report::{Figure, Summary, report as summaries};
+use bruit_lab::sweep::report::{Figure, Report, Summary, report as summaries};
 use std::process::ExitCode;
 
 /// Runs `lab report`.
 pub(crate) fn report(options: &ReportOptions, format: Format) -> Result<ExitCode> {
-    let cells = match read(options) {
-        Ok(cells) => cells,
+    let Report { cells, missing } = match read(options) {
+        Ok(report) => report,
         Err(error) => return Ok(bad_file(&error)),
     };
     match format {
         Format::Json => cells.iter().for_each(output::json),
         Format::Text => table(&cells).iter().for_each(|line| println!("{line}")),
+    }
+    let cut_off = cut_off_note(cells.iter().map(|cell| cell.unfinished).sum());
+    for note in cut_off.into_iter().chain(missing.map(|missing| format!("unfinished sweep: {missing}"))) {
+        match format {
+            Format::Json => eprintln!("bruit: {note}"),
+            Format::Text => println!("{note}"),
+        }
     }
     if options.plot || options.svg.is_some() {
         let picture = picture(&cells, options.x.as_deref(), &command_line()).map_err(|error| anyhow!(error))?;
@@ -33,11 +40,15 @@ pub(crate) fn report(options: &ReportOptions, format: Format) -> Result<ExitCode
     Ok(ExitCode::SUCCESS)
 }
 
-fn read(options: &ReportOptions) -> Result<Vec<Summary>> {
+fn read(options: &ReportOptions) -> Result<Report> {
     let mut rows = Vec::new();
     for file in &options.files {
-        let kind = Kind::of(file).with_context(|| format!("{}: the file name must end in .csv or .jsonl", file.display()))?;
-        rows.extend(kind.read(file)?.0);
+        for record in Table::read(file)?.records {
+            // This also keeps arbitrary text from the file out of the output.
+            let valid = record.row.cell().and_then(|cell| Runnable::new(&cell.setup, &cell.experiment));
+            valid.map_err(|why| anyhow!("{}, run {}: {}", file.display(), record.row.run, why.replace(char::is_control, " ")))?;
+            rows.push(record.row);
+        }
     }
     summaries(rows).map_err(|error| anyhow!(error))
 }
@@ -78,7 +89,7 @@ fn table(cells: &[Summary]) -> Vec<String> {
 }
 
 fn runs_of(runs: u64, unfinished: u64) -> String {
-    if unfinished == 0 { runs.to_string() } else { format!("{runs}, {unfinished} unfinished") }
+    if unfinished == 0 { runs.to_string() } else { format!("{runs}, {unfinished} cut off") }
 }
 
 /// Formats a mean and its standard error. If only some runs have the figure, adds their number.

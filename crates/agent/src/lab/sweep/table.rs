@@ -1,8 +1,23 @@
 //! Reads and writes the rows of a sweep.
+//!
+//! A line has the fields of a [`Row`], then a column for each varied protocol setting, then the shard if there are several, and
+//! then any columns that the user has added. Readers that know only the fields of a row can ignore the rest.
 
-use anyhow::{Context, Result, anyhow};
-use bruit_lab::sweep::Row;
+mod spreadsheet;
+
+use anyhow::{Context, Result, anyhow, bail};
+use bruit_lab::sweep::{Row, Shard, Sweep};
+use serde::ser::Serializer;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::path::Path;
+
+/// The name of the column that identifies the shard.
+const SHARD: &str = "shard";
+/// The prefix of every JSON row.
+const JSON_ROW_PREFIX: &str = "{\"sweep\":\"";
 
 /// The file format of a sweep.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,60 +31,169 @@ pub(crate) enum Kind {
 impl Kind {
     /// Returns the format that a file's extension indicates.
     pub(crate) fn of(path: &Path) -> Option<Kind> {
-        match path.extension()?.to_str()? {
+        match path.extension()?.to_ascii_lowercase().to_str()? {
             "csv" => Some(Kind::Csv),
             "jsonl" => Some(Kind::JsonLines),
             _ => None,
         }
     }
+}
 
-    /// Returns the header that precedes the rows.
-    pub(super) fn head(self) -> Result<Vec<u8>> {
-        let mut text = match self {
-            Kind::JsonLines => Vec::new(),
-            Kind::Csv => csv_of(&Row::default(), true)?,
-        };
-        let end = text.iter().position(|byte| *byte == b'\n').map_or(0, |end| end + 1);
-        text.truncate(end);
-        Ok(text)
+/// A row and the other columns of its line.
+#[derive(Debug, Deserialize)]
+pub(super) struct Record {
+    #[serde(flatten)]
+    pub(super) row: Row,
+    #[serde(flatten)]
+    pub(super) extra: BTreeMap<String, Value>,
+}
+
+impl Record {
+    /// Moves the shard from its column into the row.
+    fn with_shard(mut self) -> Result<Record> {
+        if let Some(Value::String(text)) = self.extra.remove(SHARD).filter(|shard| shard != "") {
+            let shard = text.strip_prefix('[').and_then(|text| text.strip_suffix(']')?.parse().ok());
+            self.row.shard = Some(shard.with_context(|| format!("invalid shard {text:?}: expected a value such as [0/4]"))?);
+        }
+        Ok(self)
+    }
+}
+
+/// The contents of a sweep's file.
+#[derive(Debug, Default)]
+pub(super) struct Table {
+    pub(super) records: Vec<Record>,
+    /// The names of the columns other than the fields of a row and the shard.
+    pub(super) extra_columns: Vec<String>,
+}
+
+impl Table {
+    /// Reads the file at `path`.
+    pub(super) fn read(path: &Path) -> Result<Table> {
+        Table::parse(&std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))?, path)
     }
 
-    /// Serializes a row, including its line terminator.
-    pub(super) fn line(self, row: &Row) -> Result<Vec<u8>> {
-        match self {
-            Kind::Csv => csv_of(row, false),
+    /// Parses the contents of the file at `path`, in either format. A last line that an interrupted write left incomplete is
+    /// ignored.
+    pub(super) fn parse(bytes: &[u8], path: &Path) -> Result<Table> {
+        let table = decode(bytes).and_then(|text| {
+            // After a power failure, a file can end in zeros.
+            let text = text.trim_start_matches('\u{feff}').trim_end_matches('\0');
+            if text.trim_start().starts_with('{') { parse_json_lines(text) } else { spreadsheet::parse(text) }
+        });
+        table.with_context(|| format!("{} is not a sweep file", path.display()))
+    }
+}
+
+/// Decodes UTF-16 with a byte order mark, UTF-8, or else Latin-1. Only the user's own columns can be outside ASCII.
+fn decode(bytes: &[u8]) -> Result<Cow<'_, str>> {
+    let utf16 = |unit: fn([u8; 2]) -> u16| {
+        String::from_utf16_lossy(&bytes.as_chunks().0.iter().copied().map(unit).collect::<Vec<_>>()).into()
+    };
+    Ok(match bytes {
+        [b'P', b'K', 3, 4, ..] | [0xd0, 0xcf, 0x11, 0xe0, ..] => bail!("it is a workbook or an archive: save it as CSV"),
+        [0xff, 0xfe, ..] => utf16(u16::from_le_bytes),
+        [0xfe, 0xff, ..] => utf16(u16::from_be_bytes),
+        _ => str::from_utf8(bytes).map_or_else(|_| bytes.iter().copied().map(char::from).collect(), Cow::Borrowed),
+    })
+}
+
+fn parse_json_lines(text: &str) -> Result<Table> {
+    let mut table = Table::default();
+    for (number, line) in (1..).zip(text.split_inclusive('\n')).filter(|(_, line)| !line.trim().is_empty()) {
+        let is_torn = !line.ends_with('\n') && (line.starts_with(JSON_ROW_PREFIX) || JSON_ROW_PREFIX.starts_with(line));
+        let record = match serde_json::from_str::<Record>(line) {
+            Err(error) if is_torn && error.is_eof() => break,
+            record => record.map_err(Into::into).and_then(Record::with_shard).map_err(|why| anyhow!("line {number}: {why}"))?,
+        };
+        for name in record.extra.keys() {
+            if !table.extra_columns.contains(name) {
+                table.extra_columns.push(name.clone());
+            }
+        }
+        table.records.push(record);
+    }
+    Ok(table)
+}
+
+/// Returns the header line for the fields of a row, without a terminator.
+fn row_header() -> String {
+    let mut writer = csv::Writer::from_writer(Vec::new());
+    writer.serialize(Row::default()).expect("a row is flat");
+    let text = writer.into_inner().expect("writing to memory cannot fail");
+    String::from_utf8_lossy(&text).lines().next().unwrap_or_default().to_owned()
+}
+
+/// The format and the columns in which a sweep is written.
+pub(super) struct Layout {
+    kind: Kind,
+    settings: Vec<String>,
+    shard: Option<Shard>,
+    /// The columns that the user has added.
+    custom: Vec<String>,
+}
+
+impl Layout {
+    /// Returns the layout for a shard of `sweep`. It retains the `existing` extra columns of the file.
+    pub(super) fn new(kind: Kind, sweep: &Sweep, shard: Shard, existing: &[String]) -> Layout {
+        let settings = sweep.varied_settings().to_vec();
+        let custom = existing.iter().filter(|name| !settings.contains(name)).cloned().collect();
+        Layout { kind, settings, shard: Some(shard).filter(|shard| shard.count > 1), custom }
+    }
+
+    fn extra_columns(&self) -> impl Iterator<Item = &str> {
+        self.settings.iter().map(String::as_str).chain(self.shard.map(|_| SHARD)).chain(self.custom.iter().map(String::as_str))
+    }
+
+    /// Returns the header that precedes the rows.
+    pub(super) fn head(&self) -> Result<Vec<u8>> {
+        match self.kind {
+            Kind::JsonLines => Ok(Vec::new()),
+            Kind::Csv => csv_line(row_header().split(',').chain(self.extra_columns()).collect::<Vec<_>>()),
+        }
+    }
+
+    /// Serializes a record, including its line terminator.
+    pub(super) fn line(&self, Record { row, extra }: &Record) -> Result<Vec<u8>> {
+        let number_or_text = |text: &str| text.parse().map_or_else(|_| text.into(), Value::Number);
+        let settings = self.settings.iter().map(|key| row.setting(key).map_or(Value::Null, number_or_text));
+        // Without the brackets, a spreadsheet would convert the shard to a date.
+        let shard = self.shard.map(|shard| Value::from(format!("[{shard}]")));
+        let values = settings.chain(shard).chain(self.custom.iter().map(|name| extra.get(name).cloned().unwrap_or_default()));
+        match self.kind {
+            Kind::Csv => csv_line((row, values.map(csv_field).collect::<Vec<_>>())),
             Kind::JsonLines => {
-                let mut line = serde_json::to_vec(row)?;
+                let extra: Vec<_> = self.extra_columns().zip(values).collect();
+                let mut line = serde_json::to_vec(&JsonLine { row, extra })?;
                 line.push(b'\n');
                 Ok(line)
             }
         }
     }
+}
 
-    /// Returns a file's rows and the length of its complete lines in bytes. An unterminated last line is ignored.
-    pub(super) fn read(self, path: &Path) -> Result<(Vec<Row>, u64)> {
-        let name = path.display();
-        let mut text = std::fs::read_to_string(path).with_context(|| format!("cannot read {name}"))?;
-        text.truncate(text.rfind('\n').map_or(0, |end| end + 1));
-        let rows: Result<Vec<Row>, (usize, anyhow::Error)> = match self {
-            Kind::Csv => {
-                let mut reader = csv::Reader::from_reader(text.as_bytes());
-                reader.deserialize().zip(2..).map(|(row, line)| row.map_err(|why| (line, why.into()))).collect()
-            }
-            Kind::JsonLines => {
-                let row = |(line, text): (usize, &str)| serde_json::from_str(text).map_err(|why| (line, why.into()));
-                (1..).zip(text.lines()).map(row).collect()
-            }
-        };
-        match rows {
-            Ok(rows) => Ok((rows, text.len() as u64)),
-            Err((line, why)) => Err(anyhow!("{name} is not a sweep file: line {line}: {why}")),
-        }
+#[derive(Serialize)]
+struct JsonLine<'a> {
+    #[serde(flatten)]
+    row: &'a Row,
+    #[serde(flatten, serialize_with = "as_map")]
+    extra: Vec<(&'a str, Value)>,
+}
+
+fn as_map<S: Serializer>(pairs: &[(&str, Value)], serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_map(pairs.iter().map(|(name, value)| (name, value)))
+}
+
+fn csv_field(value: Value) -> String {
+    match value {
+        Value::Null => String::new(),
+        Value::String(text) => text,
+        other => other.to_string(),
     }
 }
 
-fn csv_of(row: &Row, names: bool) -> Result<Vec<u8>> {
-    let mut writer = csv::WriterBuilder::new().has_headers(names).from_writer(Vec::new());
-    writer.serialize(row)?;
+fn csv_line(fields: impl Serialize) -> Result<Vec<u8>> {
+    let mut writer = csv::WriterBuilder::new().has_headers(false).from_writer(Vec::new());
+    writer.serialize(fields)?;
     Ok(writer.into_inner()?)
 }
