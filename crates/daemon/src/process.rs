@@ -1,7 +1,10 @@
 //! Measures the CPU, memory and file descriptor usage of processes and of the machine.
 
+use crate::cgroup::MemoryScope;
+use crate::memory_limit::MemoryLimit;
 use anyhow::{Context, Result};
 use rustix::param::{clock_ticks_per_second, page_size};
+use rustix::process::{Resource, getrlimit};
 use rustix::time::{ClockId, clock_gettime};
 use std::fs::read_to_string;
 use std::time::Duration;
@@ -59,14 +62,16 @@ pub fn reset_peak() -> Result<()> {
     Ok(std::fs::write("/proc/self/clear_refs", "5")?)
 }
 
-/// Returns how many more bytes can be allocated without triggering the OOM killer. This is the lower of the memory available on
-/// the machine and in the root of this process's cgroup namespace, such as its container. Linux only.
+/// Returns how many more bytes this process can allocate. This is the lowest of the memory that is available on the machine, in
+/// the cgroup that limits the process, and under its resource limits (`ulimit -v` and `ulimit -d`). Linux only.
 pub fn free() -> Result<u64> {
-    let machine =
-        field(&read_to_string("/proc/meminfo").context("memory can only be measured on Linux")?, "MemAvailable:")? << 10;
-    let group = |name| read_to_string(format!("/sys/fs/cgroup/{name}")).ok()?.trim().parse::<u64>().ok();
-    let left = group("memory.max").zip(group("memory.current")).map(|(limit, usage)| limit.saturating_sub(usage));
-    Ok(machine.min(left.unwrap_or(u64::MAX)))
+    let read = |path| read_to_string(path).context("memory can only be measured on Linux");
+    let machine = field(&read("/proc/meminfo")?, "MemAvailable:")? << 10;
+    let cgroup = MemoryLimit::detect().filter(|limit| limit.file.is_some());
+    let cgroup = cgroup.map(|limit| limit.bytes.saturating_sub(MemoryScope::detect().used().unwrap_or(0.0) as u64));
+    let status = read("/proc/self/status")?;
+    let left = |resource, used| Some(getrlimit(resource).current?.saturating_sub(field(&status, used).ok()? << 10));
+    Ok([cgroup, left(Resource::As, "VmSize:"), left(Resource::Data, "VmData:")].into_iter().flatten().fold(machine, u64::min))
 }
 
 /// Returns the one-minute load average. Linux only.

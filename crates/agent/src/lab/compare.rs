@@ -2,6 +2,7 @@
 
 use crate::cli::{CompareOptions, Compared, Detector, DetectorOptions, Format};
 use crate::lab::experiment;
+use crate::lab::memory::{self, Growth};
 use crate::output;
 use anyhow::{Context, Result};
 use bruit_lab::compare::{self, Row};
@@ -27,8 +28,9 @@ pub(crate) fn run(options: &CompareOptions, format: Format) -> Result<ExitCode> 
 fn detectors(options: &DetectorOptions, format: Format) -> Result<ExitCode> {
     let DetectorOptions { crash, nodes, loss, seed, .. } = *options;
     anyhow::ensure!(crash + 2 <= nodes, "cannot crash {crash} of {nodes} nodes: at least two must survive");
-    let compared = compare::run(compare::Options { nodes, crash, loss_ppm: loss.0, seed });
-    let compared = compared.context("the simulated cluster did not converge")?;
+    let simulate = |nodes, crash| compare::run(compare::Options { nodes, crash, loss_ppm: loss.0, seed });
+    memory::ensure_simulation_fits(nodes, Growth::Quadratic, &|nodes| _ = simulate(nodes, 1));
+    let compared = simulate(nodes, crash).context("the simulated cluster did not converge")?;
     if format == Format::Text {
         println!("{nodes} nodes, {} % packet loss, {crash} crashed", f64::from(loss.0) / 10_000.0);
         println!("{:<8} {:>9} {:>9} {:>15} {:>12}", "", "first s", "all s", "false positives", "B/node/s");

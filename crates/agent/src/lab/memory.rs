@@ -1,47 +1,109 @@
-//! Checks that large experiments fit in memory, by running a scaled-down copy of each and extrapolating. An experiment that does
-//! not fit is refused immediately, instead of being killed by the kernel hours later.
+//! Checks that large simulations fit in memory, by running a scaled-down copy of each and extrapolating. One that does not fit is
+//! refused immediately, instead of aborting or being killed by the kernel hours later.
 
 use crate::output;
 use bruit_daemon::process;
 use bruit_lab::experiment::{Experiment, Runnable, Setup};
 
-/// Experiments with fewer nodes need at most about 2 GB, and are not checked.
-const MIN_CHECKED_NODES: u32 = 1_000_000;
-/// The factor by which the trial run is scaled down.
-const SCALE_DOWN: u32 = 100;
+/// An upper bound on the memory per node. Anti-entropy needs 5 kB, and churn can double the number of slots.
+const MAX_BYTES_PER_NODE: u64 = 16_000;
+/// An upper bound on the memory per pair of complete nodes. Endpoint state needs 1.7 kB.
+const MAX_BYTES_PER_PAIR: u64 = 2_000;
+/// The size of the run that loads the code, which must not be counted as memory per node.
+const WARM_UP_NODES: u32 = 8;
+/// The maximum size of a trial run, which keeps it to seconds.
+const MAX_TRIAL_NODES: u64 = 10_000;
+/// The factor for memory that is allocated but not yet resident. Runs reserve up to 12 % more than they touch.
+const MARGIN: f64 = 1.125;
 
-/// Exits with a usage error if `parallel` copies of the largest experiment would not fit in free memory.
+/// How the memory of a simulation grows with its number of nodes.
+#[derive(Clone, Copy)]
+pub(crate) enum Growth {
+    Linear,
+    /// Each node stores the member list.
+    Quadratic,
+}
+
+/// Exits with a usage error if `parallel` copies of one of the experiments would not fit in free memory.
 pub(crate) fn ensure_fits<'a>(runs: impl IntoIterator<Item = (&'a Setup, &'a Experiment)>, parallel: usize) {
-    let large: Vec<_> = runs.into_iter().filter(|(_, experiment)| experiment.nodes >= MIN_CHECKED_NODES).collect();
-    // If the operating system does not report memory, nothing is refused.
-    if let Some(free) = (!large.is_empty()).then(process::free).and_then(Result::ok)
-        && let Some((need, nodes)) = need(&large)
-        && let Some(refusal) = refusal(need, nodes, parallel as u64, free)
-    {
-        output::usage_error(&refusal);
+    let Some(budget) = Budget::new(parallel) else { return };
+    for (setup, experiment) in runs {
+        let is_full_stack = matches!(Runnable::new(setup, experiment), Ok(Runnable::FullStack(_)));
+        budget.check(experiment.nodes, if is_full_stack { Growth::Quadratic } else { Growth::Linear }, &|nodes| {
+            _ = bruit_lab::experiment::run(setup, &Experiment { nodes, ..*experiment }, |_| {});
+        });
     }
 }
 
-/// Returns the estimated bytes and the number of nodes of the experiment that needs the most memory.
-fn need(large: &[(&Setup, &Experiment)]) -> Option<(u64, u32)> {
-    let before = process::resident().ok()?;
-    let needs = large.iter().filter_map(|(setup, experiment)| {
-        let small = Experiment { nodes: experiment.nodes / SCALE_DOWN, ..**experiment };
-        process::reset_peak().ok()?;
-        Runnable::new(setup, &small).ok()?.watch(&small, |_| {});
-        Some((process::peak().ok()?.saturating_sub(before) * u64::from(SCALE_DOWN), experiment.nodes))
-    });
-    needs.max()
+/// Exits with a usage error if `simulate(nodes)` would not fit in free memory. It is only called with fewer nodes.
+pub(crate) fn ensure_simulation_fits(nodes: u32, growth: Growth, simulate: &dyn Fn(u32)) {
+    if let Some(budget) = Budget::new(1) {
+        budget.check(nodes, growth, simulate);
+    }
 }
 
-/// Returns an error message if `parallel` runs of `need` bytes each exceed `free` bytes.
-fn refusal(need: u64, nodes: u32, parallel: u64, free: u64) -> Option<String> {
-    let (subject, need) =
-        if parallel > 1 { (format!("{parallel} parallel runs"), need * parallel) } else { ("a run".into(), need) };
-    let gb = |bytes: u64| bytes as f64 / 1e9;
-    (need > free).then(|| {
-        format!("{subject} of {nodes} nodes would need about {:.1} GB of memory, but {:.1} GB are free", gb(need), gb(free))
-    })
+/// The memory that is free for a number of parallel runs.
+struct Budget {
+    free: u64,
+    parallel: u64,
+}
+
+impl Budget {
+    /// Returns `None` if the operating system does not report memory, in which case nothing is refused.
+    fn new(parallel: usize) -> Option<Budget> {
+        Some(Budget { free: process::free().ok()?, parallel: parallel.max(1) as u64 })
+    }
+
+    fn check(&self, nodes: u32, growth: Growth, simulate: &dyn Fn(u32)) {
+        // The number of nodes that certainly fits in this many bytes.
+        let certain = |bytes: u64| match growth {
+            Growth::Linear => bytes / MAX_BYTES_PER_NODE,
+            Growth::Quadratic => (bytes / MAX_BYTES_PER_PAIR).isqrt(),
+        };
+        if u64::from(nodes) <= certain(self.free / self.parallel) {
+            return;
+        }
+        let scale_down = match growth {
+            Growth::Linear => 10,
+            Growth::Quadratic => 4,
+        };
+        let trial = (nodes / scale_down).min(certain(self.free / 2).min(MAX_TRIAL_NODES) as u32).max(2 * WARM_UP_NODES);
+        if let Some(refusal) = estimate(nodes, trial, growth, simulate).and_then(|need| self.refusal(need, nodes)) {
+            output::usage_error(&refusal);
+        }
+    }
+
+    /// Returns an error message if the runs do not fit with `need` bytes each.
+    fn refusal(&self, need: u64, nodes: u32) -> Option<String> {
+        let Budget { free, parallel } = *self;
+        let (subject, need, remedy) = match need > free {
+            true => ("a run".to_owned(), need, "use fewer nodes".to_owned()),
+            false => (format!("{parallel} parallel runs"), need * parallel, format!("use --threads {}", free / need.max(1))),
+        };
+        let [needed, left] = [need, free].map(|bytes| bytes as f64 / 1e9);
+        (need > free).then(|| {
+            format!("{subject} of {nodes} nodes would need about {needed:.2} GB of memory, but {left:.2} GB are free: {remedy}")
+        })
+    }
+}
+
+/// Estimates the bytes that `simulate(nodes)` needs, from runs of at most `trial` nodes.
+fn estimate(nodes: u32, trial: u32, growth: Growth, simulate: &dyn Fn(u32)) -> Option<u64> {
+    simulate(WARM_UP_NODES);
+    let before = process::resident().ok()?;
+    let per_node = |nodes: u32| {
+        process::reset_peak().ok()?;
+        simulate(nodes);
+        Some(process::peak().ok()?.saturating_sub(before) as f64 / f64::from(nodes))
+    };
+    let bytes = match growth {
+        Growth::Linear => per_node(trial)?,
+        Growth::Quadratic => {
+            let (half, full) = (per_node(trial / 2)?, per_node(trial)?);
+            full + (full - half).max(0.0) * f64::from(nodes.saturating_sub(trial)) / f64::from(trial - trial / 2)
+        }
+    };
+    Some((bytes * f64::from(nodes) * MARGIN) as u64)
 }
 
 #[cfg(test)]
@@ -50,13 +112,11 @@ mod tests {
 
     #[test]
     fn refusal_states_needed_and_free_memory() {
-        let refused = |parallel, free| refusal(300_000_000, MIN_CHECKED_NODES, parallel, free);
-        let why = refused(1, 100_000_000).expect("not enough free memory");
-        assert_eq!(why, "a run of 1000000 nodes would need about 0.3 GB of memory, but 0.1 GB are free");
-        assert!(
-            refused(2, 500_000_000)
-                .is_some_and(|why| why.starts_with("2 parallel runs of 1000000 nodes would need about 0.6 GB"))
-        );
+        let refused = |parallel, free| Budget { free, parallel }.refusal(300_000_000, 1_000_000);
+        let why = refused(2, 100_000_000).expect("not enough free memory");
+        assert_eq!(why, "a run of 1000000 nodes would need about 0.30 GB of memory, but 0.10 GB are free: use fewer nodes");
+        let why = refused(2, 500_000_000).expect("not enough free memory");
+        assert!(why.starts_with("2 parallel runs of 1000000 nodes would need about 0.60 GB") && why.ends_with("use --threads 1"));
         assert_eq!(refused(1, 300_000_000), None);
     }
 }

@@ -1,6 +1,7 @@
 //! `bruit lab run hyparview`, `plumtree` and `cyclon`: partial views under mass failure.
 
 use crate::cli::Format;
+use crate::lab::memory::{self, Growth};
 use crate::output;
 use anyhow::Result;
 use bruit_lab::experiment::Share;
@@ -10,6 +11,7 @@ use std::process::ExitCode;
 
 /// Runs the experiment. Exits 1 if the surviving nodes end up partitioned.
 pub(crate) fn run(setup: &Setup, format: Format) -> Result<ExitCode> {
+    memory::ensure_simulation_fits(setup.nodes, Growth::Linear, &|nodes| _ = overlay::run(&Setup { nodes, ..setup.clone() }));
     let outcome = overlay::run(setup);
     let Outcome { live, ref items, copies, control, degree, largest } = outcome;
     let [first, last] = [items.first(), items.last()].map(|item| item.map_or(0.0, |item| item.reached));

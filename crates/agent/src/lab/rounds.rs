@@ -1,6 +1,7 @@
 //! `bruit lab run state`: the exchange of endpoint state, round by round.
 
 use crate::cli::{Format, RunStateOptions};
+use crate::lab::memory::{self, Growth};
 use crate::output;
 use anyhow::{Context, Result};
 use bruit_lab::rounds::{self, RoundRecord};
@@ -12,7 +13,9 @@ const MAX_LISTED_NODES: u32 = 16;
 /// Runs `lab run state`.
 pub(crate) fn run(options: &RunStateOptions, format: Format) -> Result<ExitCode> {
     let RunStateOptions { peers, nodes, seed } = *options;
-    let seen = rounds::run(rounds::Options { nodes, peers, seed }).context("the simulated cluster did not converge")?;
+    let simulate = |nodes| rounds::run(rounds::Options { nodes, peers, seed });
+    memory::ensure_simulation_fits(nodes, Growth::Quadratic, &|nodes| _ = simulate(nodes));
+    let seen = simulate(nodes).context("the simulated cluster did not converge")?;
     if format == Format::Text {
         println!("{nodes} nodes, {peers} random peers per round; node 0 sets a value");
     }

@@ -26,6 +26,7 @@ mod kv_faults;
 mod kv_http;
 mod kv_import;
 mod kv_sync;
+mod lab_memory;
 mod lifecycle;
 mod machine;
 mod metrics;
