@@ -29,8 +29,8 @@ pub(crate) use bench::{
 pub(crate) use handle::{EventFilter, HandleOptions, MAX_QUEUE, MemberEvent};
 pub(crate) use kv::{AckOptions, KvCommand, WriteOptions};
 pub(crate) use lab::{
-    ArticleOptions, CheckOptions, CompareOptions, Compared, Detector, DetectorOptions, Lab, LabRun, PaperOptions, Papers,
-    ReplayOptions, ReportOptions, RunOptions, RunStateOptions, ServeOptions, SweepOptions,
+    ArticleOptions, CheckOptions, CompareOptions, Compared, Detector, DetectorOptions, Environment, Lab, LabRun, PaperOptions,
+    Papers, ReplayOptions, ReportOptions, RunOptions, RunStateOptions, ServeOptions, SweepOptions,
 };
 pub(crate) use members::MemberFilter;
 pub(crate) use query::QueryCommand;

@@ -10,6 +10,7 @@ mod paper;
 mod rounds;
 mod serve;
 mod sweep;
+mod topology;
 
 use crate::cli::{Format, Lab, LabRun};
 use anyhow::Result;

@@ -15,6 +15,7 @@ pub mod scale;
 mod soak;
 pub mod stack;
 pub mod state;
+pub mod topology;
 mod trial;
 
 use crate::cluster::{cluster, with_state};

@@ -37,6 +37,7 @@ mod horizon;
 mod item;
 mod latency;
 mod mail;
+mod on_graph;
 mod outcome;
 mod partition;
 mod population;
@@ -56,6 +57,7 @@ use bruit_sim::CrashMidSend;
 use bruit_sim::cycles::{Cycles, MessageStats, Overlay};
 use outcome::TrafficTotals;
 use std::ops::RangeInclusive;
+use std::rc::Rc;
 use true_average::TrueAverage;
 
 pub use aggregation::TreeAggregation;
@@ -70,6 +72,7 @@ pub use full_stack::FullStack;
 pub use horizon::Horizon;
 pub use latency::Latency;
 pub use mail::DirectMail;
+pub use on_graph::OnGraph;
 pub use outcome::{Outcome, Round};
 pub use partition::Partition;
 pub use population::{Churn, Population, STALE_CYCLES};
@@ -153,6 +156,9 @@ fn watch_while<S: Subject>(subject: &S, experiment: &Experiment, on_cycle: &mut 
     if S::IN_TURN {
         cycles.sequential();
     }
+    if let Some(links) = subject.links().map(Rc::clone) {
+        cycles.tap(move |from, to, _| links.count(from, to));
+    }
     let mut population = Population::new(experiment);
     population.departed().for_each(|slot| cycles.set_up(slot, false));
     if let Some(mid_send) = mid_send {
@@ -162,7 +168,8 @@ fn watch_while<S: Subject>(subject: &S, experiment: &Experiment, on_cycle: &mut 
     cycles.set_loss(experiment.loss_ppm);
     cycles.shuffle();
     let (mut outcome, mut totals) = (Outcome::default(), TrafficTotals::default());
-    population.crashed(0).into_iter().for_each(|node| cycles.set_up(node, false));
+    let mut down = population.crashed(0);
+    down.iter().for_each(|node| cycles.set_up(*node, false));
     let mut true_average = TrueAverage::compute(subject, cycles.live());
     let mut informed = count_informed(subject, true_average, &cycles);
     while cycles.cycle() < experiment.horizon && !outcome.over {
@@ -185,11 +192,13 @@ fn watch_while<S: Subject>(subject: &S, experiment: &Experiment, on_cycle: &mut 
             true_average = TrueAverage::compute(subject, cycles.live());
             informed = count_informed(subject, true_average, &cycles);
         }
+        down.extend(crashed);
         let round = count(subject, true_average, &cycles, cycles.delivered() - received_before);
         outcome.record(&round);
         outcome.record_delays(&round);
         let quiet = || !cycles.has_in_flight() && cycles.live().all(|protocol| subject.is_quiet(protocol));
-        outcome.over = experiment.is_over::<S>(&round, quiet);
+        outcome.over =
+            experiment.is_over::<S>(&round, quiet) || outcome.last < cycle as f64 && is_confined(subject, &cycles, &down);
         if !on_cycle(&round) {
             break;
         }
@@ -198,6 +207,14 @@ fn watch_while<S: Subject>(subject: &S, experiment: &Experiment, on_cycle: &mut 
     let MessageStats { delivered, wasted, .. } = cycles.stats();
     totals.close(&mut outcome, experiment, [delivered, wasted], cycles.mid_send().map_or(0, CrashMidSend::suppressed));
     outcome
+}
+
+/// Returns whether the subject runs on a graph in which the item can spread no further. `down` lists the crashed nodes.
+fn is_confined<S: Subject>(subject: &S, cycles: &Cycles<S::Protocol, S::Overlay>, down: &[u32]) -> bool {
+    let Some(graph) = subject.split_graph().filter(|_| !cycles.has_in_flight()) else { return false };
+    let mut states: Vec<Option<State>> = cycles.protocols().map(|protocol| Some(subject.state(protocol))).collect();
+    down.iter().for_each(|node| states[*node as usize] = None);
+    on_graph::is_confined::<S>(graph, |node| states[node as usize])
 }
 
 /// Returns the number of nodes that have the item, including crashed ones.
@@ -217,6 +234,12 @@ fn count<S: Subject>(subject: &S, true_average: TrueAverage, cycles: &Cycles<S::
         *counter += 1;
     }
     round
+}
+
+/// Quotes `text` if a POSIX shell would not read it as one literal word.
+fn shell_word(text: &str) -> String {
+    let is_literal = text.chars().all(|c| c.is_alphanumeric() || "_-./@%+,:=".contains(c));
+    if is_literal { text.to_owned() } else { format!("'{}'", text.replace('\'', "'\\''")) }
 }
 
 impl Experiment {
@@ -253,7 +276,9 @@ impl Experiment {
     /// Returns the command that reproduces this experiment with `setup`, on any machine.
     pub fn command(&self, setup: &Setup) -> String {
         let Experiment { nodes, seed, loss_ppm, crash, churn_ppm, cut, latency, horizon } = self;
-        let mut words = vec![format!("bruit lab run {} --nodes {nodes} --loss {}", setup.display_name(), Share(*loss_ppm))];
+        let mut words = vec![format!("bruit lab run {}", setup.without_topology().display_name())];
+        words.extend(setup.topology_argument().map(|topology| format!("--topology {}", shell_word(&topology))));
+        words.push(format!("--nodes {nodes} --loss {}", Share(*loss_ppm)));
         words.extend(crash.map(|crash| format!("--crash {crash}")));
         words.extend((*churn_ppm > 0).then(|| format!("--churn {}", Share(*churn_ppm))));
         words.extend(cut.map(|cut| format!("--cut {cut}")));

@@ -24,6 +24,7 @@ pub mod rounds;
 pub mod shrink;
 pub mod swarm;
 pub mod sweep;
+pub mod topology;
 
 pub use bruit_sim::{
     Bandwidth, Burst, Delay, Disk, Entry, Links, NodeEvent, Order, ProcessStart, SentTraffic, Solo, Traffic, Wheel, World, cycles,

@@ -50,6 +50,20 @@ impl Sweep {
     /// # Errors
     /// Returns an error if a cell is invalid or duplicated, or if the total number of runs is out of range.
     pub fn new(setups: &[Setup], world: &Experiment, axes: &[Axis], runs: u64) -> Result<Sweep, String> {
+        Sweep::with_edge_lists(setups, world, axes, runs, &|_| {})
+    }
+
+    /// Like [`new`](Sweep::new), but passes each cell to `attach`, which supplies the edge list that its topology names.
+    ///
+    /// # Errors
+    /// Returns an error if a cell is invalid or duplicated, or if the total number of runs is out of range.
+    pub fn with_edge_lists(
+        setups: &[Setup],
+        world: &Experiment,
+        axes: &[Axis],
+        runs: u64,
+        attach: &dyn Fn(&mut Cell),
+    ) -> Result<Sweep, String> {
         let mut cells: Vec<Cell> = setups.iter().map(|setup| Cell { setup: setup.clone(), experiment: *world }).collect();
         let lists = axes.iter().map(|axis| axis.values.len() as u64);
         let all = lists.chain([runs]).try_fold(cells.len() as u64, u64::checked_mul);
@@ -60,6 +74,7 @@ impl Sweep {
             let product = cells.iter().flat_map(|cell| values.iter().map(|value| cell.with(key, value)));
             cells = product.collect::<Result<_, String>>()?;
         }
+        cells.iter_mut().for_each(attach);
         let mut index = BTreeMap::new();
         for (position, cell) in cells.iter().enumerate() {
             Runnable::new(&cell.setup, &cell.experiment).map_err(|error| format!("{}: {error}", cell.setup))?;
@@ -83,6 +98,11 @@ impl Sweep {
     /// experiment options, they are not fields of a [`Row`], but available through [`Row::setting`].
     pub fn varied_settings(&self) -> &[String] {
         &self.varied_settings
+    }
+
+    /// Returns whether any cell runs on a topology, in which case its rows have [traffic per link](Row::links).
+    pub fn has_topology(&self) -> bool {
+        self.cells.iter().any(|cell| matches!(cell.setup.topology(), Ok(Some(_))))
     }
 
     /// Returns the name of the sweep, a hash of its cells and run count. Sweeps with the same name are identical.

@@ -6,6 +6,8 @@ use anyhow::{Context, Result, ensure};
 use bruit_daemon::process;
 use bruit_lab::bench::push::{Baseline, Run, Simulated};
 use bruit_lab::bench::quiet::Cluster;
+use bruit_lab::bench::topology;
+use bruit_lab::topology::{Model, Topology};
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 use std::process::{Command, ExitCode, Stdio};
@@ -15,14 +17,30 @@ use std::time::{Duration, Instant};
 const WARM_UP: Duration = Duration::from_secs(2);
 /// The virtual time per step of the progress bar.
 const PROGRESS_STEP: Duration = Duration::from_secs(1);
+/// The number of times that each topology is measured. The fastest counts, because noise only adds time.
+const TOPOLOGY_TRIALS: u64 = 3;
 
 /// The measurements of each protocol that was run.
-#[derive(Serialize, Deserialize)]
+#[derive(Default, Serialize, Deserialize)]
 struct Report {
     #[serde(skip_serializing_if = "Option::is_none")]
     rumor: Option<Push>,
     #[serde(skip_serializing_if = "Option::is_none")]
     swim: Option<IdleSwim>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    topology: Option<Vec<TopologyCost>>,
+}
+
+/// The cost of pull gossip on one topology, including the generation of its graph and the traffic per link.
+#[derive(Serialize, Deserialize)]
+struct TopologyCost {
+    name: String,
+    nodes: u32,
+    /// The number of message deliveries and timer expirations.
+    events: u64,
+    ns_per_event: f64,
+    /// `ns_per_event` divided by that of the run without a topology.
+    of_complete: f64,
 }
 
 /// Measurements of one rumor that is pushed until no node is infective.
@@ -62,11 +80,13 @@ struct IdleSwim {
 /// Runs `bench lab`.
 pub(crate) fn lab(options: &LabOptions, format: Format) -> Result<ExitCode> {
     let report = match options.protocol {
-        Some(LabProtocol::Rumor) => Report { rumor: Some(push(options)?), swim: None },
-        Some(LabProtocol::Swim) => Report { rumor: None, swim: Some(quiet(options)?) },
+        Some(LabProtocol::Rumor) => Report { rumor: Some(push(options)?), ..Report::default() },
+        Some(LabProtocol::Swim) => Report { swim: Some(quiet(options)?), ..Report::default() },
+        Some(LabProtocol::Topology) => Report { topology: Some(topologies(options)), ..Report::default() },
         None => Report {
             rumor: run_in_subprocess(options, LabProtocol::Rumor)?.rumor,
             swim: run_in_subprocess(options, LabProtocol::Swim)?.swim,
+            topology: run_in_subprocess(options, LabProtocol::Topology)?.topology,
         },
     };
     match format {
@@ -148,6 +168,28 @@ fn quiet(options: &LabOptions) -> Result<IdleSwim> {
     })
 }
 
+/// Measures the run without a topology and then each model. The trials are interleaved, so that drift affects all equally.
+fn topologies(options: &LabOptions) -> Vec<TopologyCost> {
+    let nodes = options.nodes.unwrap_or(100_000);
+    let models: Vec<Option<Model>> = std::iter::once(None).chain(Model::ALL.map(Some)).collect();
+    let mut fastest = vec![(0, f64::INFINITY); models.len()];
+    let bar = progress(TOPOLOGY_TRIALS * models.len() as u64, "runs");
+    for _ in 0..TOPOLOGY_TRIALS {
+        for (model, fastest) in models.iter().zip(&mut fastest) {
+            let start = Instant::now();
+            let events = topology::pull(*model, nodes, options.seed);
+            *fastest = (events, fastest.1.min(start.elapsed().as_nanos() as f64 / events as f64));
+            bar.inc(1);
+        }
+    }
+    bar.finish_and_clear();
+    let cost = |(model, &(events, ns_per_event)): (&Option<Model>, &(u64, f64))| {
+        let name = model.map_or(Topology::COMPLETE, Model::name).to_owned();
+        TopologyCost { name, nodes, events, ns_per_event, of_complete: ns_per_event / fastest[0].1 }
+    };
+    models.iter().zip(&fastest).map(cost).collect()
+}
+
 fn print(report: &Report) {
     if let Some(push) = &report.rumor {
         println!("one rumor pushed among {} nodes, {:.2} % reached", push.nodes, push.reached * 100.0);
@@ -163,5 +205,12 @@ fn print(report: &Report) {
         println!("events/s           {:>12.0}", quiet.events_per_s);
         println!("bytes/node         {:>12.0}", quiet.bytes_per_node);
         println!("suspicions         {:>12}", quiet.suspicions);
+    }
+    if let Some(costs @ [complete, ..]) = report.topology.as_deref() {
+        println!("{} cycles of pull among {} nodes; an event is a timer or a message", topology::CYCLES, complete.nodes);
+        println!("topology               ns/event  ratio");
+        for cost in costs {
+            println!("{:<19}{:>12.1}{:>7.2}", cost.name, cost.ns_per_event, cost.of_complete);
+        }
     }
 }

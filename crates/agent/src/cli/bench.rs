@@ -257,7 +257,7 @@ pub(crate) struct LabOptions {
     /// The protocol to measure. By default, each is measured in turn.
     #[arg(long)]
     pub(crate) protocol: Option<LabProtocol>,
-    /// The number of nodes. The default is 1,000,000 for rumor and 100,000 for swim.
+    /// The number of nodes. The default is 1,000,000 for rumor, and 100,000 for swim and topology.
     #[arg(long, value_parser = clap::value_parser!(u32).range(2..=10_000_000))]
     pub(crate) nodes: Option<u32>,
     /// The virtual time for which swim runs. A rumor runs until no node forwards it.
@@ -274,6 +274,8 @@ pub(crate) enum LabProtocol {
     Rumor,
     /// Membership and failure detection in an idle cluster.
     Swim,
+    /// Pull gossip on each generated topology. The same run without a topology serves as the baseline.
+    Topology,
 }
 
 #[derive(Args, Debug)]

@@ -21,6 +21,9 @@ pub(crate) use paper::Papers;
 pub(crate) use protocol::Protocol;
 pub(crate) use sweep::{ReportOptions, SweepOptions};
 
+/// The help text of `--links`.
+const LINKS_HELP: &str = "With a topology, print the number of messages on every link";
+
 #[derive(Debug, Subcommand)]
 pub(crate) enum Lab {
     /// Check the invariants of complete nodes under random faults.
@@ -113,14 +116,20 @@ pub(crate) struct RunOptions {
     /// Print the number of susceptible, infective and removed nodes after each cycle.
     #[arg(long)]
     pub(crate) step: bool,
+    #[arg(long, help = LINKS_HELP)]
+    pub(crate) links: bool,
 }
 
 /// The simulated environment: cluster size, faults and latency.
 #[derive(Args, Debug)]
 pub(crate) struct WorldOptions {
-    /// The number of nodes.
-    #[arg(short, long, default_value_t = 1000, value_parser = clap::value_parser!(u32).range(2..=10_000_000))]
-    pub(crate) nodes: u32,
+    /// The number of nodes. The default is 1000, or the number in the edge list.
+    #[arg(short, long, value_parser = clap::value_parser!(u32).range(2..=10_000_000))]
+    pub(crate) nodes: Option<u32>,
+    /// Let each node contact only its neighbours in a graph: ring, grid, small-world, scale-free, or a file with one edge per
+    /// line. For rumor mongering, anti-entropy and gossip averaging.
+    #[arg(long, value_name = "MODEL|FILE")]
+    pub(crate) topology: Option<String>,
     /// The message loss, in percent.
     #[arg(long, default_value = "0", value_parser = percent)]
     pub(crate) loss: Ppm,
@@ -148,17 +157,27 @@ pub(crate) struct WorldOptions {
     pub(crate) seed: u64,
 }
 
-impl WorldOptions {
-    /// Returns the experiment that these options describe.
-    pub(crate) fn experiment(&self) -> Experiment {
-        let WorldOptions { nodes, loss, crash, churn: Churn(churn_ppm), cut, latency, horizon, seed } = *self;
-        let horizon = horizon.unwrap_or(Experiment::HORIZON);
-        Experiment { nodes, seed, loss_ppm: loss.0, crash, churn_ppm, cut, latency, horizon }
-    }
+/// An experiment whose topology has not been loaded yet. An edge list may change the number of nodes.
+pub(crate) struct Environment {
+    pub(crate) experiment: Experiment,
+    /// The argument of `--topology`.
+    pub(crate) topology: Option<String>,
+    /// Whether `--nodes` was given.
+    pub(crate) has_nodes: bool,
+    pub(crate) horizon: Horizon,
+}
 
-    /// Returns how the horizon limits a run.
-    pub(crate) fn horizon(&self) -> Horizon {
-        self.horizon.map_or(Horizon::Adaptive, |_| Horizon::Fixed)
+impl WorldOptions {
+    /// Returns the environment that these options describe.
+    pub(crate) fn environment(&self) -> Environment {
+        let WorldOptions { loss, crash, churn: Churn(churn_ppm), cut, latency, seed, .. } = *self;
+        let (nodes, horizon) = (self.nodes.unwrap_or(1000), self.horizon.unwrap_or(Experiment::HORIZON));
+        Environment {
+            experiment: Experiment { nodes, seed, loss_ppm: loss.0, crash, churn_ppm, cut, latency, horizon },
+            topology: self.topology.clone(),
+            has_nodes: self.nodes.is_some(),
+            horizon: self.horizon.map_or(Horizon::Adaptive, |_| Horizon::Fixed),
+        }
     }
 }
 

@@ -21,7 +21,7 @@ struct Report {
 pub(crate) fn run(options: &CompareOptions, format: Format) -> Result<ExitCode> {
     match options.compared().unwrap_or_else(|error| output::usage_error(&error)) {
         Compared::Detectors(options) => detectors(&options, format),
-        Compared::Setups(setups, experiment) => experiment::compare(&setups, &experiment, options.horizon(), format),
+        Compared::Setups(setups, environment) => experiment::compare(&setups, &environment, options.links, format),
     }
 }
 

@@ -1,10 +1,12 @@
 //! `bruit lab run` and `bruit lab compare`: runs protocol experiments, and prints their progress and results.
 
-use crate::cli::{Format, RunOptions};
+use crate::cli::{Environment, Format, RunOptions};
 use crate::lab::memory;
+use crate::lab::topology::{self, Prepared, TopologyReport};
 use crate::output;
 use anyhow::Result;
-use bruit_lab::experiment::{Experiment, Horizon, Outcome, Round, Runnable, Setup, Share};
+use bruit_lab::experiment::{Experiment, Outcome, Round, Runnable, Setup, Share};
+use bruit_lab::topology::LinkTraffic;
 use serde::Serialize;
 use std::process::ExitCode;
 
@@ -18,6 +20,8 @@ struct Report<'a> {
     seed: u64,
     #[serde(flatten)]
     outcome: &'a Outcome,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    topology: Option<TopologyReport>,
     #[serde(skip_serializing_if = "Option::is_none")]
     hash: Option<String>,
     replay: String,
@@ -33,33 +37,63 @@ struct CycleReport<'a> {
 }
 
 impl<'a> Report<'a> {
-    fn new(setup: &Setup, experiment: &Experiment, outcome: &'a Outcome) -> Self {
-        let replay = experiment.lasting(outcome.cycles).command(setup);
-        Report { setup: setup.to_string(), seed: experiment.seed, outcome, hash: None, replay }
+    /// Creates the report of a finished run. `links` selects whether it lists the traffic of every link.
+    fn new(run: &Prepared, outcome: &'a Outcome, traffic: Option<LinkTraffic>, links: bool) -> Self {
+        let Prepared { setup, experiment, .. } = run;
+        let topology = setup.topology().ok().flatten().zip(traffic);
+        let topology = topology.map(|(topology, traffic)| TopologyReport::new(&topology, &traffic, experiment.origin(), links));
+        Report {
+            setup: setup.to_string(),
+            seed: experiment.seed,
+            outcome,
+            topology,
+            hash: None,
+            replay: experiment.lasting(outcome.cycles).command(setup),
+        }
     }
+}
+
+/// Validates the runs of a command, or exits with a usage error.
+fn validate(setups: &[Setup], environment: &Environment, links: bool) -> Result<Vec<Prepared>> {
+    let runs = topology::prepare(setups, environment)?;
+    if links && !runs.iter().any(has_topology) {
+        output::usage_error("--links requires a topology: add --topology");
+    }
+    memory::ensure_fits(runs.iter().map(|run| (&run.setup, &run.experiment)), 1);
+    Ok(runs)
+}
+
+fn has_topology(run: &Prepared) -> bool {
+    matches!(run.runnable, Runnable::OnGraph(_))
 }
 
 /// Runs `lab run`.
 pub(crate) fn run(options: &RunOptions, format: Format) -> Result<ExitCode> {
     let setup = options.setup.as_ref().expect("clap requires a setup if there is no subcommand");
-    let experiment = options.world.experiment();
-    let (known, mut hash) = (read(setup, &experiment), None);
-    memory::ensure_fits([(setup, &experiment)], 1);
-    let outcome = options.world.horizon().run(&known, setup, &experiment, |round, so_far| {
+    let environment = options.world.environment();
+    let run = validate(std::slice::from_ref(setup), &environment, options.links)?.remove(0);
+    let (Prepared { setup, runnable, experiment }, mut hash) = (&run, None);
+    let (outcome, traffic) = environment.horizon.run_links(runnable, setup, experiment, |round, so_far| {
         hash = so_far;
         if options.step {
             show(round, hash, format);
         }
     });
-    let mut report = Report { hash: hash.map(hex), ..Report::new(setup, &experiment, &outcome) };
-    if options.step {
-        report.replay.push_str(" --step");
-    }
+    let mut report = Report { hash: hash.map(hex), ..Report::new(&run, &outcome, traffic, options.links) };
+    report.replay.extend(options.step.then_some(" --step"));
+    report.replay.extend(options.links.then_some(" --links"));
     match format {
         Format::Json => output::json(&report),
         Format::Text => {
+            if let Some(topology) = &report.topology {
+                println!("{}", topology.graph());
+            }
             print(&outcome);
-            if let Some(caveat) = known.caveat(&experiment) {
+            if let Some(topology) = &report.topology {
+                println!("{}", topology.traffic());
+                topology.print_links();
+            }
+            if let Some(caveat) = runnable.caveat(experiment) {
                 println!("{caveat}");
             }
             if let Some(hash) = &report.hash {
@@ -72,37 +106,50 @@ pub(crate) fn run(options: &RunOptions, format: Format) -> Result<ExitCode> {
 }
 
 /// Runs `lab compare` for protocols.
-pub(crate) fn compare(setups: &[Setup], experiment: &Experiment, horizon: Horizon, format: Format) -> Result<ExitCode> {
-    let known: Vec<Runnable> = setups.iter().map(|setup| read(setup, experiment)).collect();
-    memory::ensure_fits(setups.iter().map(|setup| (setup, experiment)), 1);
+pub(crate) fn compare(setups: &[Setup], environment: &Environment, links: bool, format: Format) -> Result<ExitCode> {
+    let runs = validate(setups, environment, links)?;
     let names: Vec<String> = setups.iter().map(Setup::display_name).collect();
     let width = names.iter().map(String::len).max().unwrap_or(0);
-    let estimates = known.iter().any(Runnable::estimates);
+    let estimates = runs.iter().any(|run| run.runnable.estimates());
     if format == Format::Text {
-        println!("{}", world(experiment));
+        println!("{}", world(&runs[0].experiment));
         let error = if estimates { "   error" } else { "" };
         println!("{:width$}  residue  traffic messages  wasted   t50    t99   last cycles{error}", "");
     }
-    let mut cut_off = Vec::new();
-    for ((known, setup), name) in known.iter().zip(setups).zip(&names) {
-        let outcome = horizon.run(known, setup, experiment, |_, _| {});
+    let (mut cut_off, mut topologies) = (Vec::new(), Vec::new());
+    for (run, name) in runs.iter().zip(&names) {
+        let (outcome, traffic) = environment.horizon.run_links(&run.runnable, &run.setup, &run.experiment, |_, _| {});
         cut_off.extend(cut_off_note(&outcome).map(|note| (name, note)));
+        let report = Report::new(run, &outcome, traffic, links);
         match format {
-            Format::Json => output::json(&Report::new(setup, experiment, &outcome)),
-            Format::Text => println!("{name:width$}  {}", columns(&outcome, estimates)),
+            Format::Json => output::json(&report),
+            Format::Text => {
+                println!("{name:width$}  {}", columns(&outcome, estimates));
+                topologies.extend(report.topology.map(|topology| (name, topology)));
+            }
         }
     }
     if format == Format::Text {
-        let caveats = known.iter().zip(&names).filter_map(|(known, name)| Some((name, known.caveat(experiment)?)));
+        print_topologies(&topologies, width);
+        let caveats = runs.iter().zip(&names).filter_map(|(run, name)| Some((name, run.runnable.caveat(&run.experiment)?)));
         caveats.for_each(|(name, caveat)| println!("{name}: {caveat}"));
         cut_off.iter().for_each(|(name, note)| println!("{name}: {note}"));
     }
     Ok(output::exit_code(cut_off.is_empty()))
 }
 
-/// Resolves a protocol and its settings, or exits with a usage error.
-fn read(setup: &Setup, experiment: &Experiment) -> Runnable {
-    Runnable::new(setup, experiment).unwrap_or_else(|error| output::usage_error(&error))
+/// Prints the traffic per link of each named run, below a description of its graph unless that is the same as the previous one.
+fn print_topologies(runs: &[(&String, TopologyReport)], width: usize) {
+    let mut previous = String::new();
+    for (name, topology) in runs {
+        let graph = topology.graph();
+        if graph != previous {
+            println!("{graph}");
+            previous = graph;
+        }
+        println!("{name:width$}  {}", topology.traffic());
+        topology.print_links();
+    }
 }
 
 /// Prints one cycle. A timed run also has the trace hash so far.
@@ -171,7 +218,7 @@ fn cut_off_note(outcome: &Outcome) -> Option<String> {
 
 /// Formats the results as a table row. `estimates` adds a column for the error.
 fn columns(outcome: &Outcome, estimates: bool) -> String {
-    let Outcome { residue, traffic, messages, wasted, found, t50, t99, last, error, cycles, over } = *outcome;
+    let Outcome { residue, traffic, messages, wasted, found, t50, t99, last, error, cycles, over, .. } = *outcome;
     let error = if estimates { format!(" {:>8}", error.map_or("-".into(), percent)) } else { String::new() };
     let ([t50, t99, last], open) = ([t50, t99, Some(last)].map(format_cycles), if over { "" } else { ", unfinished" });
     let found = if found > 0.0 { format!(", {found:.5} by anti-entropy") } else { String::new() };

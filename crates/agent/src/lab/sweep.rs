@@ -8,10 +8,11 @@ pub(crate) mod table;
 use crate::cli::{Format, ReplayOptions, SweepOptions};
 use crate::lab::experiment::{print, show};
 use crate::lab::memory;
+use crate::lab::topology::{EdgeLists, with_topology};
 use crate::output::{self, progress, threads};
 use anyhow::{Context, Result, ensure};
 use bruit_daemon::BAD_CONFIG;
-use bruit_lab::experiment::{Horizon, Runnable};
+use bruit_lab::experiment::{Horizon, Runnable, Setup};
 use bruit_lab::sweep::{Cell, Row, Sweep};
 use file::SweepFile;
 use serde_json::json;
@@ -25,9 +26,7 @@ pub(crate) use report::report;
 
 /// Runs `lab sweep`.
 pub(crate) fn run(options: &SweepOptions, format: Format) -> Result<ExitCode> {
-    let sweep = Sweep::new(&options.setup, &options.world.experiment(), &options.vary, options.runs);
-    let horizon = if options.vary.iter().any(|axis| axis.key == "horizon") { Horizon::Fixed } else { options.world.horizon() };
-    let sweep = sweep.unwrap_or_else(|error| output::usage_error(&error)).with_horizon(horizon);
+    let sweep = create(options)?;
     let threads = options.threads.map_or_else(threads, usize::from).min(sweep.runs_in(options.shard).len());
     memory::ensure_fits(sweep.cells().iter().map(|cell| (&cell.setup, &cell.experiment)), threads);
     match &options.to {
@@ -37,6 +36,24 @@ pub(crate) fn run(options: &SweepOptions, format: Format) -> Result<ExitCode> {
             done => done.context("cannot write to standard output").map(|()| ExitCode::SUCCESS),
         },
     }
+}
+
+/// Creates the sweep and loads its edge lists, or exits with a usage error.
+fn create(options: &SweepOptions) -> Result<Sweep> {
+    let (environment, mut lists) = (options.world.environment(), EdgeLists::default());
+    let axis = |key: &str| options.vary.iter().find(|axis| axis.key == key);
+    let setups: Vec<Setup> = options.setup.iter().map(|setup| with_topology(setup, &environment)).collect();
+    let varied = axis(Setup::TOPOLOGY).into_iter().flat_map(|axis| axis.values.clone());
+    setups.iter().filter_map(Setup::topology_argument).chain(varied).try_for_each(|argument| lists.load(&argument))?;
+    let has_nodes = environment.has_nodes || axis("nodes").is_some();
+    let attach = |cell: &mut Cell| {
+        if let Some(nodes) = lists.attach(&mut cell.setup).filter(|_| !has_nodes) {
+            cell.experiment.nodes = nodes;
+        }
+    };
+    let sweep = Sweep::with_edge_lists(&setups, &environment.experiment, &options.vary, options.runs, &attach);
+    let horizon = axis("horizon").map_or(environment.horizon, |_| Horizon::Fixed);
+    Ok(sweep.unwrap_or_else(|error| output::usage_error(&error)).with_horizon(horizon))
 }
 
 fn to_stdout(sweep: &Sweep, options: &SweepOptions, threads: usize, format: Format) -> Result<()> {
@@ -130,6 +147,7 @@ fn find(options: &ReplayOptions) -> Result<(Row, Cell)> {
         }
     };
     let row = rows.swap_remove(at);
-    let cell = row.cell().map_err(|error| anyhow::anyhow!("{name}, run {}: {error}", row.run))?;
+    let mut cell = row.cell().map_err(|error| anyhow::anyhow!("{name}, run {}: {error}", row.run))?;
+    EdgeLists::default().resolve(&mut cell.setup)?;
     Ok((row, cell))
 }

@@ -4,6 +4,7 @@ mod extend;
 mod kubernetes;
 mod slurm;
 mod spreadsheet;
+mod topology;
 
 use crate::share::low_priority;
 use serde_json::Value;

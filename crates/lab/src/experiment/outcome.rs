@@ -1,4 +1,5 @@
 use super::{Experiment, Subject};
+use crate::topology::LinkSummary;
 use serde::Serialize;
 
 /// The state of the live nodes at the end of a cycle.
@@ -57,6 +58,9 @@ pub struct Outcome {
     /// Whether the run finished instead of being cut off by the horizon. It finishes when no node spreads the item, or, with a
     /// protocol that never terminates, when all have it. With churn, reaching the horizon counts as finishing.
     pub over: bool,
+    /// On a topology, the traffic per link.
+    #[serde(rename = "messages_per_link", skip_serializing_if = "Option::is_none")]
+    pub links: Option<LinkSummary>,
 }
 
 impl Outcome {

@@ -1,11 +1,15 @@
+use super::on_graph::Engine;
 use super::timed::CycleTrace;
-use super::{CATALOG, Crash, Experiment, FullStack, Outcome, Round, Setup, Standalone};
+use super::{CATALOG, Crash, Experiment, FullStack, OnGraph, Outcome, Round, Setup, Standalone};
+use crate::topology::LinkTraffic;
 
 /// A validated [`Setup`] that is ready to run.
 #[derive(Clone, Debug)]
 pub enum Runnable {
     /// A protocol that runs on its own.
     Standalone(Standalone),
+    /// A standalone protocol that runs on a topology.
+    OnGraph(OnGraph),
     /// A protocol that runs within full-stack nodes.
     FullStack(FullStack),
 }
@@ -17,16 +21,20 @@ impl Runnable {
     /// Returns an error if the protocol is unknown, a setting is invalid, or the protocol does not support the experiment.
     pub fn new(setup: &Setup, experiment: &Experiment) -> Result<Runnable, String> {
         let name = setup.name.as_str();
-        if Standalone::NAMES.contains(&name) {
-            return Standalone::new(setup, experiment).map(Runnable::Standalone);
-        }
-        if !FullStack::NAMES.contains(&name) {
+        if !Runnable::names().contains(&name) {
             let names = CATALOG.map(|entry| entry.name).join(", ");
             return Err(format!("unknown protocol {name:?}: expected one of {names}"));
         }
+        let (topology, setup) = (setup.topology()?, setup.without_topology());
+        if let Some(topology) = topology {
+            return OnGraph::new(&setup, topology, experiment).map(Runnable::OnGraph);
+        }
+        if Standalone::NAMES.contains(&name) {
+            return Standalone::new(&setup, experiment).map(Runnable::Standalone);
+        }
         match experiment.crash {
             Some(crash @ Crash::Root { .. }) => Err(crash.unsupported_message(name)),
-            _ => FullStack::new(setup.clone(), experiment).map(Runnable::FullStack),
+            _ => FullStack::new(setup, experiment).map(Runnable::FullStack),
         }
     }
 
@@ -47,16 +55,24 @@ impl Runnable {
             }
             true
         })
+        .0
     }
 
     /// Like [`watch`](Self::watch), but stops if `on_cycle` returns `false`. A timed simulation also reports time zero, and
     /// passes the hash of the run so far.
-    pub(super) fn run_while(&self, experiment: &Experiment, on_cycle: &mut dyn FnMut(&Round, Option<u64>) -> bool) -> Outcome {
+    pub(super) fn run_while(
+        &self,
+        experiment: &Experiment,
+        on_cycle: &mut dyn FnMut(&Round, Option<u64>) -> bool,
+    ) -> (Outcome, Option<LinkTraffic>) {
         match self {
             Runnable::Standalone(standalone) if !self.is_timed(experiment) => {
-                standalone.subject().in_cycles(experiment, &mut |round| on_cycle(round, None))
+                (standalone.subject().in_cycles(experiment, &mut |round| on_cycle(round, None)), None)
             }
-            _ => self.run_timed(experiment, |trace| on_cycle(&trace.round, Some(trace.hash))),
+            Runnable::OnGraph(on_graph) if !self.is_timed(experiment) => {
+                on_graph.run(experiment, Engine::Cycles(&mut |round| on_cycle(round, None)))
+            }
+            _ => self.run_timed_links(experiment, |trace| on_cycle(&trace.round, Some(trace.hash))),
         }
     }
 
@@ -67,10 +83,23 @@ impl Runnable {
     ///
     /// # Panics
     /// Panics if there are fewer than two nodes.
-    pub fn run_timed(&self, experiment: &Experiment, mut on_cycle: impl FnMut(&CycleTrace) -> bool) -> Outcome {
+    pub fn run_timed(&self, experiment: &Experiment, on_cycle: impl FnMut(&CycleTrace) -> bool) -> Outcome {
+        self.run_timed_links(experiment, on_cycle).0
+    }
+
+    /// Like [`run_timed`](Self::run_timed), and also returns the traffic per link if the protocol runs on a topology.
+    ///
+    /// # Panics
+    /// Panics if there are fewer than two nodes.
+    pub fn run_timed_links(
+        &self,
+        experiment: &Experiment,
+        mut on_cycle: impl FnMut(&CycleTrace) -> bool,
+    ) -> (Outcome, Option<LinkTraffic>) {
         match self {
-            Runnable::Standalone(standalone) => standalone.subject().timed(experiment, &mut on_cycle),
-            Runnable::FullStack(full_stack) => full_stack.watch(experiment, &mut on_cycle),
+            Runnable::Standalone(standalone) => (standalone.subject().timed(experiment, &mut on_cycle), None),
+            Runnable::OnGraph(on_graph) => on_graph.run(experiment, Engine::Timed(&mut on_cycle)),
+            Runnable::FullStack(full_stack) => (full_stack.watch(experiment, &mut on_cycle), None),
         }
     }
 
@@ -85,13 +114,14 @@ impl Runnable {
 
     /// Returns whether the item is an average, in which case outcomes have an [error](Outcome::error).
     pub fn estimates(&self) -> bool {
-        matches!(self, Runnable::Standalone(standalone) if standalone.estimates())
+        matches!(self, Runnable::Standalone(standalone) | Runnable::OnGraph(OnGraph { standalone, .. }) if standalone.estimates())
     }
 
     /// Returns whether `experiment` runs as a timed simulation. Full-stack nodes and tree aggregation always do.
     pub fn is_timed(&self, experiment: &Experiment) -> bool {
         match self {
             Runnable::Standalone(standalone) => experiment.latency.is_some() || standalone.is_timed(),
+            Runnable::OnGraph(_) => experiment.latency.is_some(),
             Runnable::FullStack(_) => true,
         }
     }

@@ -1,8 +1,10 @@
 use super::catalog;
+use crate::topology::{EdgeList, Model, Topology};
 use bruit_sim::cycles::CYCLE;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The text form of a subject and its settings, such as `rumor:exchange=pull,k=2`. Keys are unique and sorted.
@@ -11,12 +13,17 @@ pub struct Setup {
     /// The name of the subject.
     pub name: String,
     settings: BTreeMap<String, String>,
+    /// The contents of the file that the topology setting names, once it has been loaded.
+    edge_list: Option<Arc<EdgeList>>,
 }
 
 impl Setup {
+    /// The key of the setting that restricts each node's peers to its neighbours in a graph.
+    pub const TOPOLOGY: &str = "topology";
+
     /// Creates a setup with default settings.
     pub fn new(name: &str) -> Setup {
-        Setup { name: name.to_owned(), settings: BTreeMap::new() }
+        Setup { name: name.to_owned(), settings: BTreeMap::new(), edge_list: None }
     }
 
     /// Adds a setting.
@@ -33,6 +40,48 @@ impl Setup {
     /// Returns the keys and values of the settings.
     pub fn settings(&self) -> impl Iterator<Item = (&str, &str)> {
         self.settings.iter().map(|(key, value)| (key.as_str(), value.as_str()))
+    }
+
+    /// Sets or replaces the topology.
+    pub fn set_topology(&mut self, topology: Topology) {
+        self.set_topology_argument(&topology.to_string());
+        if let Topology::File(list) = topology {
+            self.edge_list = Some(list);
+        }
+    }
+
+    /// Sets or replaces the topology by the argument of `--topology`. A file must then be loaded and passed to
+    /// [`set_topology`](Setup::set_topology), because this crate performs no I/O.
+    pub fn set_topology_argument(&mut self, argument: &str) {
+        // A comma would end the setting.
+        self.settings.insert(Setup::TOPOLOGY.to_owned(), argument.replace('%', "%25").replace(',', "%2C"));
+        self.edge_list = None;
+    }
+
+    /// Returns the argument of `--topology` that selects the topology, if one is set.
+    pub fn topology_argument(&self) -> Option<String> {
+        self.settings.get(Setup::TOPOLOGY).map(|value| value.replace("%2C", ",").replace("%25", "%"))
+    }
+
+    /// Returns the topology, or `None` if every node is a peer of every other.
+    ///
+    /// # Errors
+    /// Returns an error if the setting names neither a model nor a file that has been loaded.
+    pub fn topology(&self) -> Result<Option<Topology>, String> {
+        let Some(name) = self.topology_argument().filter(|name| name != Topology::COMPLETE) else { return Ok(None) };
+        match self.edge_list.clone().map(Topology::File).or(Model::named(&name).map(Topology::Model)) {
+            None => {
+                Err(format!("unknown topology {name:?}: expected {} or an edge list", Model::ALL.map(Model::name).join(", ")))
+            }
+            topology => Ok(topology),
+        }
+    }
+
+    /// Returns the setup with every node as a peer of every other.
+    pub fn without_topology(&self) -> Setup {
+        let mut setup = Setup { edge_list: None, ..self.clone() };
+        setup.settings.remove(Setup::TOPOLOGY);
+        setup
     }
 
     /// Formats the setup with its [catalog](super::CATALOG) name, such as `push:k=2` for `rumor:exchange=push,k=2`.

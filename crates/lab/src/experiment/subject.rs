@@ -1,6 +1,8 @@
 use super::Experiment;
+use crate::topology::{Graph, LinkCounters};
 use bruit_proto::{Context, PeerId, Peers, Protocol};
 use bruit_sim::cycles::Overlay;
+use std::rc::Rc;
 
 /// The state of a node in an epidemic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,6 +42,15 @@ pub trait Subject {
 
     /// Creates the topology for `experiment`.
     fn overlay(&self, experiment: &Experiment) -> Self::Overlay;
+    /// Returns the counters for the traffic per link, if the overlay is a graph.
+    fn links(&self) -> Option<&Rc<LinkCounters>> {
+        None
+    }
+    /// Returns the overlay's graph if it is disconnected or crashes may split it. The run then also ends when the item can spread
+    /// no further.
+    fn split_graph(&self) -> Option<&Graph> {
+        None
+    }
     /// Creates the protocol instance of node `me`.
     fn node(&self, me: PeerId) -> Self::Protocol;
     /// Injects the item at the origin.

@@ -8,6 +8,7 @@
 //! end of each cycle: 0 for susceptible, 1 for infective, 2 for removed and 3 for crashed. With churn there are more
 //! [slots](Experiment::places) than nodes, and a vacant slot is also hashed as 3.
 
+use super::on_graph::is_confined;
 use super::population::Population;
 use super::recorder::Recorder;
 use super::true_average::TrueAverage;
@@ -102,6 +103,9 @@ pub(super) fn watch<S: Subject>(subject: &S, experiment: &Experiment, on_cycle: 
             let mut nodes = (0..n).zip(solo.protocols());
             nodes.all(|(i, node)| !solo.is_up(i) || subject.is_quiet(node)) && solo.now().0 > watcher.record.changed_us + longest
         });
+        if let Some(graph) = subject.split_graph().filter(|_| solo.now().0 > watcher.record.changed_us + longest) {
+            outcome.over |= is_confined::<S>(graph, |node| solo.is_up(node).then(|| subject.state(solo.protocol(node))));
+        }
         let should_continue = on_cycle(&trace);
         if !should_continue || outcome.over || cycle >= experiment.horizon {
             break;
@@ -140,8 +144,11 @@ impl<S: Subject> Watcher<'_, S> {
 }
 
 impl<S: Subject> Observer<S::Protocol> for Watcher<'_, S> {
-    fn delivered(&mut self, _: u32, _: u32, _: &<S::Protocol as Protocol>::Message) {
+    fn delivered(&mut self, from: u32, to: u32, _: &<S::Protocol as Protocol>::Message) {
         self.record.received += 1;
+        if let Some(links) = self.subject.links() {
+            links.count(from, to);
+        }
     }
 
     fn turn_ended(&mut self, at: Time, node: u32, from: Option<u32>, protocol: &S::Protocol) {

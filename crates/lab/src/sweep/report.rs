@@ -20,6 +20,10 @@ pub struct Figure {
 }
 
 impl Figure {
+    fn is_absent(&self) -> bool {
+        self.runs == 0
+    }
+
     fn of(values: impl Iterator<Item = f64>) -> Figure {
         let (mut mean, mut first, mut runs) = (Mean::default(), None, 0);
         for value in values {
@@ -77,6 +81,12 @@ pub struct Summary {
     pub error: Figure,
     /// The number of cycles that were run.
     pub cycles: Figure,
+    /// On a topology, the mean number of messages per link.
+    #[serde(skip_serializing_if = "Figure::is_absent")]
+    pub link_mean: Figure,
+    /// On a topology, the number of messages on the busiest link.
+    #[serde(skip_serializing_if = "Figure::is_absent")]
+    pub link_max: Figure,
 }
 
 fn is_zero(count: &u64) -> bool {
@@ -112,12 +122,14 @@ impl Summary {
             last: all(|row| row.last),
             error: Figure::of(rows.iter().filter_map(|row| row.error)),
             cycles: all(|row| row.cycles as f64),
+            link_mean: Figure::of(rows.iter().filter_map(|row| Some(row.links?.mean))),
+            link_max: Figure::of(rows.iter().filter_map(|row| Some(row.links?.max as f64))),
         }
     }
 
     /// Returns all metrics with their names.
-    pub fn figures(&self) -> [(&'static str, Figure); 10] {
-        let Summary { residue, traffic, messages, wasted, found, t50, t99, last, error, cycles, .. } = *self;
+    pub fn figures(&self) -> [(&'static str, Figure); 12] {
+        let Summary { residue, traffic, messages, wasted, found, t50, t99, last, error, cycles, link_mean, link_max, .. } = *self;
         [
             ("residue", residue),
             ("traffic", traffic),
@@ -129,6 +141,8 @@ impl Summary {
             ("last", last),
             ("error", error),
             ("cycles", cycles),
+            ("link_mean", link_mean),
+            ("link_max", link_max),
         ]
     }
 

@@ -1,5 +1,6 @@
 use super::{Cell, Shard, Sweep};
 use crate::experiment::{Experiment, Outcome, Setup};
+use crate::topology::LinkSummary;
 use serde::{Deserialize, Serialize};
 
 /// The parameters and results of one run, stored as one line of an output file.
@@ -56,12 +57,15 @@ pub struct Row {
     /// The shard whose file the row was read from, if that is recorded. It is not one of the fixed columns.
     #[serde(skip)]
     pub shard: Option<Shard>,
+    /// On a topology, the traffic per link. It is not one of the fixed columns.
+    #[serde(skip)]
+    pub links: Option<LinkSummary>,
 }
 
 impl Row {
     pub(super) fn new(sweep: &Sweep, run: u64, cell: &Cell, outcome: &Outcome) -> Row {
         let Experiment { nodes, seed, loss_ppm, crash, churn_ppm, cut, latency, horizon } = cell.experiment;
-        let Outcome { residue, traffic, messages, wasted, found, t50, t99, last, error, cycles, over } = *outcome;
+        let Outcome { residue, traffic, messages, wasted, found, t50, t99, last, error, cycles, over, links } = *outcome;
         Row {
             sweep: sweep.name().to_owned(),
             run,
@@ -88,6 +92,7 @@ impl Row {
             over,
             replay: cell.experiment.lasting(cycles).command(&cell.setup),
             shard: None,
+            links,
         }
     }
 
@@ -125,8 +130,9 @@ impl Row {
     /// Returns whether the run had `outcome`, to the nine decimals or ten digits that a spreadsheet saves.
     pub fn has_outcome(&self, outcome: &Outcome) -> bool {
         let numbers = |outcome: &Outcome| {
-            let Outcome { residue, traffic, messages, wasted, found, t50, t99, last, error, .. } = *outcome;
-            [residue, traffic, messages, wasted, found, last].map(Some).into_iter().chain([t50, t99, error])
+            let Outcome { residue, traffic, messages, wasted, found, t50, t99, last, error, links, .. } = *outcome;
+            let [link_mean, link_max] = [links.map(|links| links.mean), links.map(|links| links.max as f64)];
+            [residue, traffic, messages, wasted, found, last].map(Some).into_iter().chain([t50, t99, error, link_mean, link_max])
         };
         let near =
             |(a, b): (Option<f64>, Option<f64>)| a.zip(b).map_or(a == b, |(a, b)| (a - b).abs() <= 1e-9 * a.abs().max(1.0));
@@ -135,7 +141,7 @@ impl Row {
 
     /// Returns the results of the run.
     pub fn outcome(&self) -> Outcome {
-        let Row { residue, traffic, messages, wasted, found, t50, t99, last, error, cycles, over, .. } = *self;
-        Outcome { residue, traffic, messages, wasted, found, t50, t99, last, error, cycles, over }
+        let Row { residue, traffic, messages, wasted, found, t50, t99, last, error, cycles, over, links, .. } = *self;
+        Outcome { residue, traffic, messages, wasted, found, t50, t99, last, error, cycles, over, links }
     }
 }

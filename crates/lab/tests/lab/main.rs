@@ -28,3 +28,4 @@ mod solo;
 mod swarm;
 mod sweep;
 mod timed;
+mod topology;

@@ -1,5 +1,6 @@
+use super::{Environment, LINKS_HELP, WorldOptions};
 use crate::cli::{Ppm, percent};
-use bruit_lab::experiment::{Churn, Crash, Experiment, Horizon, Latency, Partition, Setup};
+use bruit_lab::experiment::{Churn, Crash, Experiment, Latency, Partition, Setup};
 use clap::{Args, ValueEnum};
 use std::ops::RangeInclusive;
 
@@ -16,6 +17,11 @@ pub(crate) struct CompareOptions {
     /// The number of nodes. The default is 64 for detectors and 1000 for protocols.
     #[arg(short, long)]
     nodes: Option<u32>,
+    /// The graph of neighbours: ring, grid, small-world, scale-free or an edge list; see `lab run`. Protocols only.
+    #[arg(long, value_name = "MODEL|FILE")]
+    topology: Option<String>,
+    #[arg(long, help = LINKS_HELP)]
+    pub(crate) links: bool,
     /// The packet or message loss, in percent. Datagrams are dropped, and streams are delayed.
     #[arg(long, default_value = "0", value_parser = percent)]
     loss: Ppm,
@@ -39,7 +45,7 @@ pub(crate) struct CompareOptions {
 /// The validated arguments of a comparison.
 pub(crate) enum Compared {
     Detectors(DetectorOptions),
-    Setups(Vec<Setup>, Experiment),
+    Setups(Vec<Setup>, Environment),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -76,14 +82,12 @@ impl CompareOptions {
         }
     }
 
-    /// Returns how the horizon limits a run.
-    pub(crate) fn horizon(&self) -> Horizon {
-        self.horizon.map_or(Horizon::Adaptive, |_| Horizon::Fixed)
-    }
-
     fn detectors(&self, detectors: Vec<Detector>) -> Result<Compared, String> {
         if self.churn.is_some() || self.cut.is_some() || self.latency.is_some() || self.horizon.is_some() {
             return Err("--churn, --cut, --latency and --horizon apply only to protocols, not to failure detectors".into());
+        }
+        if self.topology.is_some() || self.links {
+            return Err("--topology and --links apply only to protocols, because a failure detector monitors every node".into());
         }
         let crash = self.crash.as_deref().unwrap_or("1").parse().ok().filter(|crash| *crash >= 1);
         let crash = crash.ok_or("for failure detectors, --crash must be a number of nodes, at least 1")?;
@@ -93,11 +97,12 @@ impl CompareOptions {
 
     fn setups(&self) -> Result<Compared, String> {
         let setups = self.subjects.iter().map(|word| word.parse()).collect::<Result<_, String>>()?;
-        let (nodes, cut, latency) = (self.nodes(1000, Experiment::NODES)?, self.cut, self.latency);
+        let CompareOptions { loss, cut, latency, horizon, seed, .. } = *self;
+        let nodes = self.nodes.map(|nodes| self.nodes(nodes, Experiment::NODES)).transpose()?;
         let crash = self.crash.as_deref().map(str::parse::<Crash>).transpose()?;
-        let horizon = self.horizon.unwrap_or(Experiment::HORIZON);
-        let (seed, loss_ppm, Churn(churn_ppm)) = (self.seed, self.loss.0, self.churn.unwrap_or(Churn(0)));
-        Ok(Compared::Setups(setups, Experiment { nodes, seed, loss_ppm, crash, churn_ppm, cut, latency, horizon }))
+        let (topology, churn) = (self.topology.clone(), self.churn.unwrap_or(Churn(0)));
+        let world = WorldOptions { nodes, topology, loss, crash, churn, cut, latency, horizon, seed };
+        Ok(Compared::Setups(setups, world.environment()))
     }
 
     fn nodes(&self, default: u32, range: RangeInclusive<u32>) -> Result<u32, String> {

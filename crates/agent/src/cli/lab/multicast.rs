@@ -1,4 +1,4 @@
-use super::{RunOptions, WorldOptions};
+use super::{LINKS_HELP, RunOptions, WorldOptions};
 use bruit_lab::experiment::Setup;
 use clap::Args;
 
@@ -13,12 +13,14 @@ pub(crate) struct RunMulticastOptions {
     /// Print the number of susceptible, infective and removed nodes after each cycle.
     #[arg(long)]
     step: bool,
+    #[arg(long, help = LINKS_HELP)]
+    links: bool,
 }
 
 impl RunMulticastOptions {
     /// Converts these into the equivalent options of `lab run SETUP`.
     pub(crate) fn into_run(self) -> RunOptions {
-        RunOptions { setup: Some(self.mode), world: self.world, step: self.step }
+        RunOptions { setup: Some(self.mode), world: self.world, step: self.step, links: self.links }
     }
 }
 

@@ -1,6 +1,6 @@
 //! `bruit lab run PROTOCOL`: one subcommand per protocol in the simulator's catalog, with its settings as flags.
 
-use super::{RunOptions, WorldOptions};
+use super::{LINKS_HELP, RunOptions, WorldOptions};
 use bruit_lab::experiment::{CATALOG, Entry, FIGURES, Setup};
 use clap::error::{Error, ErrorKind};
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, Subcommand};
@@ -37,7 +37,7 @@ impl FromArgMatches for Protocol {
             }
         }
         let (world, step) = (WorldOptions::from_arg_matches(args)?, args.get_flag("step"));
-        Ok(Protocol(Box::new(RunOptions { setup: Some(setup), world, step })))
+        Ok(Protocol(Box::new(RunOptions { setup: Some(setup), world, step, links: args.get_flag("links") })))
     }
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), Error> {
         *self = Protocol::from_arg_matches(matches)?;
@@ -60,6 +60,7 @@ fn subcommand(entry: &Entry) -> Command {
     // `augment_args` sets the description from the doc comment of `WorldOptions`, so ours must be set afterwards.
     WorldOptions::augment_args(command)
         .arg(Arg::new("step").long("step").action(ArgAction::SetTrue).help(step))
+        .arg(Arg::new("links").long("links").action(ArgAction::SetTrue).help(LINKS_HELP))
         .about(entry.about)
         .after_help(figures())
 }

@@ -6,8 +6,8 @@ use crate::output;
 use anyhow::{Result, anyhow};
 use bruit_lab::experiment::{Runnable, Setup};
 use bruit_lab::plot::format_number;
-use bruit_lab::sweep::picture;
 use bruit_lab::sweep::report::{Figure, Report, Summary, report as summaries};
+use bruit_lab::sweep::{Cell, picture};
 use std::process::ExitCode;
 
 /// Runs `lab report`.
@@ -45,12 +45,20 @@ fn read(options: &ReportOptions) -> Result<Report> {
     for file in &options.files {
         for record in Table::read(file)?.records {
             // This also keeps arbitrary text from the file out of the output.
-            let valid = record.row.cell().and_then(|cell| Runnable::new(&cell.setup, &cell.experiment));
+            let valid = record.row.cell().and_then(|cell| validate(&cell));
             valid.map_err(|why| anyhow!("{}, run {}: {}", file.display(), record.row.run, why.replace(char::is_control, " ")))?;
             rows.push(record.row);
         }
     }
     summaries(rows).map_err(|error| anyhow!(error))
+}
+
+/// Checks the settings of a stored cell. Its edge list need not exist any more.
+fn validate(cell: &Cell) -> Result<(), String> {
+    match cell.setup.topology_argument().filter(|topology| topology.contains(char::is_control)) {
+        Some(topology) => Err(format!("invalid topology {topology:?}")),
+        None => Runnable::new(&cell.setup.without_topology(), &cell.experiment).map(drop),
+    }
 }
 
 /// Formats one row per combination: its settings, then the means and standard errors.
@@ -71,7 +79,7 @@ fn table(cells: &[Summary]) -> Vec<String> {
         line.extend(cell.figures().map(|(name, of)| match of.mean {
             // These figures apply to few experiments.
             Some(0.0) if ["wasted", "found"].contains(&name) => none(),
-            None if name == "error" => none(),
+            None if ["error", "link_mean", "link_max"].contains(&name) => none(),
             _ => format_mean(of, *runs),
         }));
         lines.push(line);

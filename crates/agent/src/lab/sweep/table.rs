@@ -1,12 +1,14 @@
 //! Reads and writes the rows of a sweep.
 //!
-//! A line has the fields of a [`Row`], then a column for each varied protocol setting, then the shard if there are several, and
-//! then any columns that the user has added. Readers that know only the fields of a row can ignore the rest.
+//! A line has the fields of a [`Row`], then a column for each varied protocol setting, then the traffic per link if the sweep has
+//! a topology, then the shard if there are several, and then any columns that the user has added. Readers
+//! that know only the fields of a row can ignore the rest.
 
 mod spreadsheet;
 
 use anyhow::{Context, Result, anyhow, bail};
 use bruit_lab::sweep::{Row, Shard, Sweep};
+use bruit_lab::topology::LinkSummary;
 use serde::ser::Serializer;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -16,6 +18,8 @@ use std::path::Path;
 
 /// The name of the column that identifies the shard.
 const SHARD: &str = "shard";
+/// The names of the columns for the traffic per link.
+const LINK_COLUMNS: [&str; 3] = ["link_mean", "link_max", "links_unused"];
 /// The prefix of every JSON row.
 const JSON_ROW_PREFIX: &str = "{\"sweep\":\"";
 
@@ -49,8 +53,15 @@ pub(super) struct Record {
 }
 
 impl Record {
-    /// Moves the shard from its column into the row.
-    fn with_shard(mut self) -> Result<Record> {
+    /// Moves the traffic per link and the shard from their columns into the row.
+    fn with_optional_columns(mut self) -> Result<Record> {
+        let number = |value| match value {
+            Value::String(text) => text.trim().replace(',', ".").parse().ok(),
+            other => other.as_f64(),
+        };
+        if let [Some(mean), Some(max), Some(unused)] = LINK_COLUMNS.map(|name| self.extra.remove(name).and_then(number)) {
+            self.row.links = Some(LinkSummary { mean, max: max as u64, unused: unused as u64 });
+        }
         if let Some(Value::String(text)) = self.extra.remove(SHARD).filter(|shard| shard != "") {
             let shard = text.strip_prefix('[').and_then(|text| text.strip_suffix(']')?.parse().ok());
             self.row.shard = Some(shard.with_context(|| format!("invalid shard {text:?}: expected a value such as [0/4]"))?);
@@ -104,7 +115,10 @@ fn parse_json_lines(text: &str) -> Result<Table> {
         let is_torn = !line.ends_with('\n') && (line.starts_with(JSON_ROW_PREFIX) || JSON_ROW_PREFIX.starts_with(line));
         let record = match serde_json::from_str::<Record>(line) {
             Err(error) if is_torn && error.is_eof() => break,
-            record => record.map_err(Into::into).and_then(Record::with_shard).map_err(|why| anyhow!("line {number}: {why}"))?,
+            record => record
+                .map_err(Into::into)
+                .and_then(Record::with_optional_columns)
+                .map_err(|why| anyhow!("line {number}: {why}"))?,
         };
         for name in record.extra.keys() {
             if !table.extra_columns.contains(name) {
@@ -128,6 +142,8 @@ fn row_header() -> String {
 pub(super) struct Layout {
     kind: Kind,
     settings: Vec<String>,
+    /// The columns for the traffic per link, or none.
+    links: &'static [&'static str],
     shard: Option<Shard>,
     /// The columns that the user has added.
     custom: Vec<String>,
@@ -137,12 +153,15 @@ impl Layout {
     /// Returns the layout for a shard of `sweep`. It retains the `existing` extra columns of the file.
     pub(super) fn new(kind: Kind, sweep: &Sweep, shard: Shard, existing: &[String]) -> Layout {
         let settings = sweep.varied_settings().to_vec();
-        let custom = existing.iter().filter(|name| !settings.contains(name)).cloned().collect();
-        Layout { kind, settings, shard: Some(shard).filter(|shard| shard.count > 1), custom }
+        let custom =
+            existing.iter().filter(|name| !settings.contains(name) && !LINK_COLUMNS.contains(&name.as_str())).cloned().collect();
+        let links = if sweep.has_topology() { &LINK_COLUMNS[..] } else { &[] };
+        Layout { kind, settings, links, shard: Some(shard).filter(|shard| shard.count > 1), custom }
     }
 
     fn extra_columns(&self) -> impl Iterator<Item = &str> {
-        self.settings.iter().map(String::as_str).chain(self.shard.map(|_| SHARD)).chain(self.custom.iter().map(String::as_str))
+        let settings = self.settings.iter().map(String::as_str);
+        settings.chain(self.links.iter().copied()).chain(self.shard.map(|_| SHARD)).chain(self.custom.iter().map(String::as_str))
     }
 
     /// Returns the header that precedes the rows.
@@ -159,7 +178,10 @@ impl Layout {
         let settings = self.settings.iter().map(|key| row.setting(key).map_or(Value::Null, number_or_text));
         // Without the brackets, a spreadsheet would convert the shard to a date.
         let shard = self.shard.map(|shard| Value::from(format!("[{shard}]")));
-        let values = settings.chain(shard).chain(self.custom.iter().map(|name| extra.get(name).cloned().unwrap_or_default()));
+        let links = row.links.map(|LinkSummary { mean, max, unused }| [Value::from(mean), max.into(), unused.into()]);
+        let links = links.unwrap_or_default().into_iter().take(self.links.len());
+        let values =
+            settings.chain(links).chain(shard).chain(self.custom.iter().map(|name| extra.get(name).cloned().unwrap_or_default()));
         match self.kind {
             Kind::Csv => csv_line((row, values.map(csv_field).collect::<Vec<_>>())),
             Kind::JsonLines => {

@@ -1,0 +1,97 @@
+//! The forms in which people save an edge list.
+
+use bruit_lab::topology::EdgeList;
+
+/// Returns the links as `a-b`, separated by `|`, or the error.
+fn links(bytes: impl AsRef<[u8]>) -> String {
+    let describe = |list: EdgeList| {
+        let links = list.graph().edges().map(|ends| ends.map(|node| &*list.names()[node as usize]).join("-"));
+        links.collect::<Vec<_>>().join("|")
+    };
+    EdgeList::parse("edges", bytes.as_ref()).map_or_else(|error| error, describe)
+}
+
+#[test]
+fn separators_quotes_comments_and_headers_do_not_change_the_graph() {
+    for text in [
+        "a b\nb c",
+        "  a   b \n\n b\tc\n",
+        "a,b\r\nb,c\r\n,,\r\n",
+        "a, b\rb, c\r",
+        "a,\tb\nb,\tc\n",
+        "sep=;\na;b;0,5\nb;c;1,5\n",
+        "a b 0,5\nb c 1,5\n",
+        "a\tb\tslow, old\nb\tc\tfast; new\n",
+        "\u{feff}\"source\",\"target\"\n\"a\",\"b\"\n\"b\" , \"c\"\n",
+        "'a' 'b'\n'b' 'c'\n",
+        "# From, To\n% size\n// note\na b # first, of two\nb c\t#second\n",
+        "a,b # first\nb,c\n",
+        "a b {'weight': 1, 'colour': 'red'}\nb c {}\n",
+        "a -- b\nb -> c\n",
+        "a,b\nb,a\na,b\nb,b\nc,b\n",
+        "From;To\na;b\nFrom;To\nb;c\n",
+        "node1 node2\na b\nb c\n",
+        "FromNodeId\tToNodeId\na\tb\nb\tc\n",
+        "router,switch,cost\na,b,1\nb,c,2\n",
+        ",left,right\n0,a,b\n1,b,c\n",
+        "Id,Source,Target,Type\n7,a,b,Undirected\n8,b,c,Undirected\n",
+    ] {
+        assert_eq!(links(text), "a-b|b-c", "{text:?}");
+    }
+}
+
+#[test]
+fn names_are_kept_and_ordered_naturally() {
+    for (text, expected) in [
+        ("10 2\n2 0\n", "0-2|2-10"),
+        ("a,b\n1,2\n2,30\n", "1-2|2-30"),
+        ("n10 n2\n", "n2-n10"),
+        ("New York,Zürich\nZürich,'s-Hertogenbosch\n", "'s-Hertogenbosch-Zürich|New York-Zürich"),
+        ("New York\tRouter #1\n", "New York-Router #1"),
+        ("\"Washington, DC\" \"5\"\" disk\"\n", "5\" disk-Washington, DC"),
+        ("Washington, DC;Boston\n", "Boston-Washington, DC"),
+        ("node1,node2\nnode3,node4\n", "node1-node2|node3-node4"),
+        ("source,target\ntarget,sink\n", "sink-target|source-target"),
+        ("a,b\nc,d\n", "a-b|c-d"),
+        ("10.0.0.1:80 [::1]:80\n", "10.0.0.1:80-[::1]:80"),
+    ] {
+        assert_eq!(links(text), expected, "{text:?}");
+    }
+}
+
+#[test]
+fn utf16_is_read_in_both_byte_orders() {
+    for text in ["\u{feff}from\tto\r\né\t東京\r\n", "from\tto\r\né\t東京\r\n"] {
+        for order in [u16::to_le_bytes, u16::to_be_bytes] {
+            assert_eq!(links(text.encode_utf16().flat_map(order).collect::<Vec<u8>>()), "é-東京");
+        }
+    }
+}
+
+#[test]
+fn skipped_lines_are_reported_and_a_self_loop_declares_its_node() {
+    let list = EdgeList::parse("edges", b"# net\nsource,target\na,b\nb,a\nc,c\n").expect("valid edge list");
+    assert_eq!((list.header_line(), list.redundant_edges()), (Some(2), 2));
+    assert_eq!(list.graph().components().sizes, [2, 1]);
+}
+
+#[test]
+fn errors_name_the_line_and_the_cause() {
+    let long = format!("a {}", "b".repeat(256));
+    for (bytes, expected) in [
+        (&b"# net\r\na,b\r\nNew York\r\nb,c"[..], "line 3: expected two nodes separated by a comma, but found only \"New York\""),
+        (b"a;b\n;c\n", "line 2: expected two nodes separated by a semicolon, but found only \"c\""),
+        (b"3\n1 2\n", "line 1: expected two nodes separated by spaces or a tab, but found only \"3\""),
+        (b"a,b\n\"b,c\nc,d\n", "line 2: a quote is not closed"),
+        (b"a,b\n\"b\"x,c\n", "line 2: expected a separator after the closing quote"),
+        (b"a,b\nb,\x1b[2J\n", "line 2: the name \"\\u{1b}[2J\" contains a control character"),
+        (b"a,b\nb,Z\xfcrich\n", "line 2: the text is neither UTF-8 nor UTF-16: save the file as UTF-8"),
+        (b"\xff\xfea\0\n\0b", "line 2: the text is neither UTF-8 nor UTF-16: save the file as UTF-8"),
+        (long.as_bytes(), "line 1: a name has 256 bytes, but the limit is 255"),
+        (b"", "a topology needs at least 2 nodes, but the file has 0"),
+        (b"source,target\n", "a topology needs at least 2 nodes, but the file has 0"),
+        (b"a a\n", "a topology needs at least 2 nodes, but the file has 1"),
+    ] {
+        assert_eq!(links(bytes), expected);
+    }
+}
