@@ -56,6 +56,14 @@ impl Topology {
         self.edge_list().map_or_else(|| node.to_string(), |list| list.names()[node as usize].clone())
     }
 
+    /// Returns the bytes that the topology adds to each run: the link counters, and the graph unless all runs share it.
+    pub fn bytes_per_run(&self, nodes: u32) -> u64 {
+        match self {
+            Topology::Model(model) => Graph::bytes(nodes, model.links(nodes)) + LinkCounters::bytes(model.links(nodes)),
+            Topology::File(list) => LinkCounters::bytes(list.graph().links() as u64),
+        }
+    }
+
     /// Returns the extent of the graph. It takes constant time, and does not depend on the seed.
     pub(crate) fn extent(&self, nodes: u32) -> graph::Extent {
         match self {

@@ -29,8 +29,10 @@ pub(crate) fn ensure_fits<'a>(runs: impl IntoIterator<Item = (&'a Setup, &'a Exp
     let Some(budget) = Budget::new(parallel) else { return };
     for (setup, experiment) in runs {
         let is_full_stack = matches!(Runnable::new(setup, experiment), Ok(Runnable::FullStack(_)));
-        budget.check(experiment.nodes, if is_full_stack { Growth::Quadratic } else { Growth::Linear }, &|nodes| {
-            _ = bruit_lab::experiment::run(setup, &Experiment { nodes, ..*experiment }, |_| {});
+        // An edge list cannot be scaled down, and an item would take long to cross a generated graph. The trial uses neither.
+        let graph = setup.topology().ok().flatten().map_or(0, |topology| topology.bytes_per_run(experiment.nodes));
+        budget.check(experiment.nodes, if is_full_stack { Growth::Quadratic } else { Growth::Linear }, graph, &|nodes| {
+            _ = bruit_lab::experiment::run(&setup.without_topology(), &Experiment { nodes, ..*experiment }, |_| {});
         });
     }
 }
@@ -38,7 +40,7 @@ pub(crate) fn ensure_fits<'a>(runs: impl IntoIterator<Item = (&'a Setup, &'a Exp
 /// Exits with a usage error if `simulate(nodes)` would not fit in free memory. It is only called with fewer nodes.
 pub(crate) fn ensure_simulation_fits(nodes: u32, growth: Growth, simulate: &dyn Fn(u32)) {
     if let Some(budget) = Budget::new(1) {
-        budget.check(nodes, growth, simulate);
+        budget.check(nodes, growth, 0, simulate);
     }
 }
 
@@ -54,13 +56,14 @@ impl Budget {
         Some(Budget { free: process::free().ok()?, parallel: parallel.max(1) as u64 })
     }
 
-    fn check(&self, nodes: u32, growth: Growth, simulate: &dyn Fn(u32)) {
+    /// Exits with a usage error if the runs do not fit. Each needs `extra` bytes in addition to those of `simulate(nodes)`.
+    fn check(&self, nodes: u32, growth: Growth, extra: u64, simulate: &dyn Fn(u32)) {
         // The number of nodes that certainly fits in this many bytes.
         let certain = |bytes: u64| match growth {
             Growth::Linear => bytes / MAX_BYTES_PER_NODE,
             Growth::Quadratic => (bytes / MAX_BYTES_PER_PAIR).isqrt(),
         };
-        if u64::from(nodes) <= certain(self.free / self.parallel) {
+        if u64::from(nodes) <= certain((self.free / self.parallel).saturating_sub(extra)) {
             return;
         }
         let scale_down = match growth {
@@ -68,7 +71,7 @@ impl Budget {
             Growth::Quadratic => 4,
         };
         let trial = (nodes / scale_down).min(certain(self.free / 2).min(MAX_TRIAL_NODES) as u32).max(2 * WARM_UP_NODES);
-        if let Some(refusal) = estimate(nodes, trial, growth, simulate).and_then(|need| self.refusal(need, nodes)) {
+        if let Some(refusal) = estimate(nodes, trial, growth, simulate).and_then(|need| self.refusal(need + extra, nodes)) {
             output::usage_error(&refusal);
         }
     }

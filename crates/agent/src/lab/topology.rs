@@ -6,6 +6,7 @@ use crate::cli::Environment;
 use crate::files::UnusableFile;
 use crate::output;
 use anyhow::{Context, Result, anyhow, ensure};
+use bruit_daemon::process;
 use bruit_lab::experiment::{Experiment, Runnable, Setup};
 use bruit_lab::topology::{EdgeList, Model, Topology};
 use std::collections::BTreeMap;
@@ -15,6 +16,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 pub(crate) use report::TopologyReport;
+
+/// The peak memory of parsing, per byte of an edge list. A line of 14 bytes becomes an edge of 24 bytes and a share of the names.
+const PARSE_BYTES_PER_BYTE: u64 = 8;
 
 /// The edge lists that a command has loaded, by argument. Each is read once, because it may be large or come from a pipe.
 #[derive(Default)]
@@ -67,7 +71,10 @@ fn contents(path: &str) -> Result<Vec<u8>> {
         _ => error.into(),
     })?;
     let (limit, mut bytes) = (EdgeList::MAX_BYTES as u64, Vec::new());
-    ensure!(file.metadata()?.len() <= limit, "the file is larger than the limit of {} MiB", limit >> 20);
+    let length = file.metadata()?.len();
+    ensure!(length <= limit, "the file is larger than the limit of {} MiB", limit >> 20);
+    let (need, free) = (length * PARSE_BYTES_PER_BYTE, process::free().unwrap_or(u64::MAX));
+    ensure!(need <= free, "it would need about {} MiB of memory, but {} MiB are free", need >> 20, free >> 20);
     // A pipe has no length. The extra byte lets the parser detect that it exceeds the limit.
     file.take(limit + 1).read_to_end(&mut bytes)?;
     Ok(bytes)

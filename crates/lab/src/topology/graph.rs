@@ -64,6 +64,11 @@ impl Graph {
         graph
     }
 
+    /// Returns the memory that a graph of this size occupies.
+    pub(super) fn bytes(nodes: u32, links: u64) -> u64 {
+        u64::from(nodes) * size_of::<u32>() as u64 + 2 * links * size_of::<PeerId>() as u64
+    }
+
     fn sort_and_deduplicate(&mut self) {
         let mut kept = 0;
         for node in 0..self.nodes() {

@@ -58,6 +58,17 @@ impl Model {
         Graph::new(nodes, &edges)
     }
 
+    /// Returns the approximate number of links of a large graph.
+    pub(super) fn links(self, nodes: u32) -> u64 {
+        let nodes = u64::from(nodes);
+        match self {
+            Model::Ring => nodes,
+            Model::Grid => 2 * nodes,
+            Model::SmallWorld => 2 * nodes + 2 * nodes * u64::from(SHORTCUT_PPM) / 1_000_000,
+            Model::ScaleFree => ATTACHMENTS as u64 * nodes,
+        }
+    }
+
     /// Returns the extent of a graph of `nodes` nodes. For the random models it is an estimate with a margin.
     pub(super) fn extent(self, nodes: u32) -> Extent {
         let (width, log) = (u64::from(Model::grid_width(nodes)), u64::from(nodes.max(2).ilog2()));

@@ -43,6 +43,11 @@ impl LinkCounters {
         LinkCounters { delivered: vec![Cell::new(0); 2 * graph.links()], graph }
     }
 
+    /// Returns the memory that the counters of this many links occupy.
+    pub(super) fn bytes(links: u64) -> u64 {
+        2 * links * size_of::<u32>() as u64
+    }
+
     pub(crate) fn graph(&self) -> &Arc<Graph> {
         &self.graph
     }

@@ -56,6 +56,14 @@ fn models_have_their_published_shapes() {
 }
 
 #[test]
+fn the_memory_estimate_follows_the_size_of_the_graph() {
+    for model in Model::ALL {
+        let actual = 4 * 10_000 + 24 * model.generate(10_000, 1).links() as u64;
+        assert!(Topology::Model(model).bytes_per_run(10_000).abs_diff(actual) < actual / 50, "{model:?}");
+    }
+}
+
+#[test]
 fn spreading_time_is_linear_on_a_ring_and_a_square_root_on_a_grid() {
     let time = |topology: &str, nodes: u32| {
         let setup = setup(&format!("push:stop=linked,topology={topology}"));

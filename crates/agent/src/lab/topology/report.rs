@@ -1,7 +1,7 @@
 //! Describes the graph of a run and the traffic on its links.
 
-use bruit_lab::topology::{Components, LinkSummary, LinkTraffic, Topology};
-use serde::Serialize;
+use bruit_lab::topology::{Components, Link, LinkSummary, LinkTraffic, Topology};
+use serde::{Serialize, Serializer};
 
 /// The number of unreachable nodes that the text output names.
 const MAX_NAMED_NODES: usize = 5;
@@ -28,7 +28,27 @@ pub(crate) struct TopologyReport {
     busiest_link: Option<[String; 2]>,
     /// The traffic of every link, busiest first, if it was requested.
     #[serde(skip_serializing_if = "Option::is_none")]
-    link_traffic: Option<Vec<NamedLink>>,
+    link_traffic: Option<NamedLinks>,
+}
+
+/// A list of links whose names are created only as they are written, because there may be millions.
+struct NamedLinks {
+    links: Vec<Link>,
+    topology: Topology,
+}
+
+impl NamedLinks {
+    fn iter(&self) -> impl Iterator<Item = NamedLink> {
+        let named =
+            |link: &Link| NamedLink { nodes: link.nodes.map(|node| self.topology.node_name(node)), messages: link.messages };
+        self.links.iter().map(named)
+    }
+}
+
+impl Serialize for NamedLinks {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(self.iter())
+    }
 }
 
 #[derive(Serialize)]
@@ -46,10 +66,9 @@ impl TopologyReport {
         let reachable = of_node[origin as usize];
         let unreachable = (0..graph.nodes()).filter(|node| of_node[*node as usize] != reachable);
         let link_traffic = every_link.then(|| {
-            let mut links: Vec<_> =
-                traffic.links().map(|link| NamedLink { nodes: link.nodes.map(name), messages: link.messages }).collect();
-            links.sort_by_key(|link| std::cmp::Reverse(link.messages));
-            links
+            let mut links: Vec<Link> = traffic.links().collect();
+            links.sort_unstable_by_key(|link| (std::cmp::Reverse(link.messages), link.nodes));
+            NamedLinks { links, topology: topology.clone() }
         });
         TopologyReport {
             name: list.map_or_else(|| topology.to_string(), |list| list.path().to_owned()),
@@ -98,7 +117,7 @@ impl TopologyReport {
     pub(crate) fn print_links(&self) {
         let Some(links) = &self.link_traffic else { return };
         println!("messages  link");
-        for NamedLink { nodes: [a, b], messages } in links {
+        for NamedLink { nodes: [a, b], messages } in links.iter() {
             println!("{messages:>8}  {a} -- {b}");
         }
     }
