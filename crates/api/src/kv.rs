@@ -20,6 +20,9 @@ pub struct ListQuery {
     pub limit: Option<usize>,
     /// Truncate each value to this many bytes.
     pub cut: Option<usize>,
+    /// Group the keys that contain this text after `prefix`, such as `/`. Each group is listed once, in `prefixes`, and counts
+    /// as one key towards `limit`.
+    pub delimiter: Option<String>,
 }
 
 /// The query of a read of one key.
@@ -65,7 +68,11 @@ pub struct Page<E = Entry> {
     /// The entries, in byte order of their keys.
     #[cfg_attr(test, schemars(length(max = 1000)))]
     pub keys: Vec<E>,
-    /// The last key of this page. Pass it as `after` to get the next page.
+    /// Only with `delimiter`: the common prefix of each group of keys, up to and including the delimiter, in byte order.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(length(max = 1000)))]
+    pub prefixes: Option<Vec<String>>,
+    /// The last key or prefix of this page. Pass it as `after` to get the next page.
     pub next: Option<String>,
 }
 

@@ -63,6 +63,15 @@ pub struct Info {
     pub members: MemberCounts,
 }
 
+/// What the caller may do through the listener that it is connected to.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct Access {
+    /// Whether the listener accepts changes. Those from web pages of other origins are refused regardless.
+    pub writable: bool,
+}
+
 /// The settings that a reload changed.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -132,6 +141,9 @@ pub(crate) fn operations() -> Vec<Operation> {
         Operation::new("get", "/v1/info")
             .summary("Get information about the agent.")
             .json::<Info>("The agent's identity, addresses and member counts."),
+        Operation::new("get", "/v1/access")
+            .summary("Get whether this listener accepts changes. A TCP listener on a non-loopback address is read-only.")
+            .json::<Access>("The caller's permissions."),
         Operation::new("get", "/v1/config")
             .summary("Get the settings in effect, each with its origin.")
             .json::<Config>("The settings."),

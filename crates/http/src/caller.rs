@@ -41,6 +41,11 @@ impl Caller {
         Caller::Process { user: credentials.uid(), pid: credentials.pid(), trusted }
     }
 
+    /// Returns whether this caller may make changes. Each request is still subject to the checks of its origin.
+    pub fn may_write(&self) -> bool {
+        matches!(self, Caller::Process { trusted: true, .. } | Caller::Network { loopback: true, .. })
+    }
+
     /// Checks that this caller is allowed to make `request`.
     pub(super) fn authorize(&self, request: &Parts) -> Result<(), Problem> {
         match self {
@@ -51,7 +56,7 @@ impl Caller {
             }
             Caller::Network { loopback, .. } => {
                 let is_read = [Method::GET, Method::HEAD].contains(&request.method);
-                if !is_read && !loopback {
+                if !is_read && !self.may_write() {
                     let detail = "the API is read-only on a non-loopback address; use the control socket to make changes";
                     return Err(Problem::new(StatusCode::FORBIDDEN, "read-only", detail));
                 }

@@ -184,7 +184,7 @@ impl Pages {
     async fn next(&mut self, agent: Option<&str>) -> Result<Option<Vec<Value>>, Failure> {
         let after = self.after.as_ref().map_or_else(String::new, |after| format!("&after={}", escape(after)));
         let page = call(agent, &Request::get(self.path.clone() + &after)).await?;
-        let Page { keys, next } = decode::<Page<Value>>(&page)?;
+        let Page { keys, next, .. } = decode::<Page<Value>>(&page)?;
         self.after = next;
         Ok(Some(keys).filter(|keys| !keys.is_empty()))
     }

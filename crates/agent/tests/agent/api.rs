@@ -105,6 +105,7 @@ fn every_response_matches_openapi() {
 
     let reads = [
         "/v1/info",
+        "/v1/access",
         "/v1/config",
         "/v1/health",
         "/v1/members",
@@ -189,6 +190,7 @@ fn every_response_matches_openapi() {
         ("POST", "/v1/kv", "/v1/kv", "{\"changes\":[{\"key\":\"c\",\"value_base64\":\"/w==\"}]}"),
         ("POST", "/v1/kv", "/v1/kv", "{\"changes\":[]}"),
         ("GET", "/v1/kv", "/v1/kv?prefix=&limit=2", ""),
+        ("GET", "/v1/kv", "/v1/kv?delimiter=/", ""),
         ("GET", "/v1/kv", "/v1/kv?limit=0", ""),
         ("DELETE", "/v1/kv/{key}", "/v1/kv/c", ""),
         ("DELETE", "/v1/kv/{key}", "/v1/kv/c", ""),

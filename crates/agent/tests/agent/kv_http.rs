@@ -202,3 +202,29 @@ fn a_stream_is_refused_until_the_node_is_synced() {
     let (status, problem) = send(&machine, "GET", "/v1/database/stream?from=0-0", "", "");
     assert_eq!((status, &problem["code"]), (503, &json!("not-whole")));
 }
+
+#[test]
+fn delimiter_groups_keys_across_pages() {
+    let machine = Machine::new();
+    let _a = start(&machine);
+    fill(&machine, "b/many/", 2000);
+    let keys = ["/x", "a", "b", "b/", "b//c", "b/d", "b/\u{10FFFF}\u{10FFFF}", "b0", "c::d"];
+    let changes = keys.map(|key| json!({ "key": key, "value": "aé" }));
+    assert_eq!(send(&machine, "POST", "/v1/kv", "", &json!({ "changes": changes }).to_string()).0, 200);
+    let list = |query: &str| send(&machine, "GET", &format!("/v1/kv?{query}"), "", "").1;
+    let names = |query: &str| {
+        let page = list(query);
+        let keys: Vec<&Value> = page["keys"].as_array().expect("keys").iter().map(|entry| &entry["key"]).collect();
+        json!([keys, page["prefixes"], page["next"]])
+    };
+    assert_eq!(names("delimiter=/"), json!([["a", "b", "b0", "c::d"], ["/", "b/"], "c::d"]));
+    assert_eq!(names("delimiter=/&limit=4"), json!([["a", "b"], ["/", "b/"], "b/"]));
+    assert_eq!(names("delimiter=/&after=b/"), json!([["b0", "c::d"], [], "c::d"]));
+    assert_eq!(names("delimiter=/&after=c::d"), json!([[], [], null]));
+    assert_eq!(names("delimiter=/&prefix=b/&limit=4"), json!([["b/", "b/d"], ["b//", "b/many/"], "b/many/"]));
+    assert_eq!(names("delimiter=::&prefix=c"), json!([[], ["c::"], "c::"]));
+    let entry = list("delimiter=/&prefix=a&cut=2")["keys"][0].take();
+    assert_eq!((&entry["value"], &entry["size"]), (&json!("a"), &json!(3)));
+    assert_eq!(list("delimiter=")["code"], "bad-request");
+    assert_eq!(list("limit=1").get("prefixes"), None);
+}

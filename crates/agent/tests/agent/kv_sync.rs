@@ -36,7 +36,7 @@ fn a_new_node_with_an_unreachable_seed_serves_nothing_until_it_has_the_data() {
     let (_b, _) = machine.start("b", &["--join", &at]);
     // The command waits ten seconds, five times as long as a node searches before it creates a database.
     assert_exit(&machine.bruit(&["kv", "put", "db/host", "localhost", "--if", "none", "--agent", "b"]), 8);
-    assert_eq!(["/v1/kv/db/host", "/v1/kv", "/readyz"].map(|path| get(&machine, "b", path).0), [503; 3]);
+    assert_eq!(["/v1/kv/db/host", "/v1/kv", "/v1/kv?delimiter=/", "/readyz"].map(|path| get(&machine, "b", path).0), [503; 4]);
     let health = text(&machine.bruit(&["health", "--agent", "b"]).stdout);
     assert!(health.contains("discovering: a seed") && health.contains("bruit kv merge --yes"), "{health}");
     assert!(get(&machine, "b", "/metrics").1.contains("bruit_kv_sync_state{state=\"discovering\"} 1"));

@@ -1,19 +1,24 @@
-//! The HTTP API itself: its description and its open streams.
+//! The HTTP API itself: its description, the permissions of its callers and its open streams.
 
 use super::Feature;
 use crate::agent::Agent;
 use crate::metrics::Exposition;
 use axum::http::header;
 use axum::response::IntoResponse;
-use axum::routing;
+use axum::{Extension, Json, routing};
 use bruit_api::OPENAPI;
-use bruit_http::{Problem, Routes};
+use bruit_api::process::Access;
+use bruit_http::{Caller, Problem, Routes};
 use std::sync::Arc;
 
 pub(super) const FEATURE: Feature = Feature { routes, metrics: |page, agent| Box::pin(metrics(page, agent)), ..Feature::EMPTY };
 
 fn routes() -> Routes<Arc<Agent>> {
-    vec![("GET", "/v1/openapi.json", routing::get(openapi))]
+    vec![("GET", "/v1/openapi.json", routing::get(openapi)), ("GET", "/v1/access", routing::get(access))]
+}
+
+async fn access(Extension(caller): Extension<Caller>) -> Json<Access> {
+    Json(Access { writable: caller.may_write() })
 }
 
 async fn openapi() -> impl IntoResponse {

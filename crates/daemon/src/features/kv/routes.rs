@@ -2,6 +2,7 @@
 
 mod body;
 mod conditions;
+mod grouped;
 mod read;
 mod stream;
 mod write;

@@ -1,6 +1,7 @@
 //! Reading one key, and listing keys.
 
 use super::conditions::{Conditions, etag};
+use super::grouped::Listing;
 use crate::agent::Agent;
 use axum::Json;
 use axum::extract::State;
@@ -32,12 +33,16 @@ pub(super) fn describe(entry: &Entry, cut: usize, names: &Names) -> api::Entry {
 
 /// Returns one page of keys in byte order, and the key after which the next page begins.
 pub(super) async fn list(State(agent): State<Arc<Agent>>, Query(query): Query<ListQuery>) -> JsonResult<Page> {
-    let ListQuery { prefix, after, limit, cut } = query;
-    let entries = agent.node.kv().list(&prefix, after.as_deref(), page_size(limit.unwrap_or(PAGE))?).await?;
+    let ListQuery { prefix, after, limit, cut, delimiter } = query;
+    let (limit, cut) = (page_size(limit.unwrap_or(PAGE))?, cut.unwrap_or(MAX_VALUE));
+    if let Some(delimiter) = delimiter {
+        return Listing { prefix, delimiter, after, limit, cut }.page(&agent.node).await.map(Json);
+    }
+    let entries = agent.node.kv().list(&prefix, after.as_deref(), limit).await?;
     let names = Names::with_history(&agent.node).await?;
-    let keys = entries.iter().map(|entry| describe(entry, cut.unwrap_or(MAX_VALUE), &names)).collect();
+    let keys = entries.iter().map(|entry| describe(entry, cut, &names)).collect();
     let next = entries.last().map(|last| last.key.clone());
-    Ok(Json(Page { keys, next }))
+    Ok(Json(Page { keys, prefixes: None, next }))
 }
 
 /// Checks a `limit` parameter.

@@ -1,0 +1,80 @@
+//! Listing with a delimiter, which groups keys by their common prefix as directories group files.
+
+use super::read::describe;
+use bruit::kv::{Entry, MAX_KEY, MAX_VALUE};
+use bruit::{CallError, Full, Node};
+use bruit_api::kv::{self as api, Page};
+use bruit_http::Problem;
+use bruit_observer::Names;
+use std::time::Duration;
+
+/// A page ends once its truncated values reach this many bytes, as in a listing without a delimiter.
+const PAGE_BYTES: usize = MAX_VALUE;
+
+/// The parameters of one page.
+pub(super) struct Listing {
+    pub(super) prefix: String,
+    pub(super) delimiter: String,
+    pub(super) after: Option<String>,
+    pub(super) limit: usize,
+    pub(super) cut: usize,
+}
+
+/// The contents of one page.
+#[derive(Default)]
+struct Found {
+    /// The entries, whose values may be truncated, each with the full size of its value.
+    entries: Vec<(Entry, usize)>,
+    prefixes: Vec<String>,
+    last: Option<String>,
+}
+
+impl Listing {
+    /// Returns the page. It costs one seek per key or group, however many keys a group has.
+    pub(super) async fn page(self, node: &Node) -> Result<Page, Problem> {
+        if self.delimiter.is_empty() {
+            return Err(Problem::bad_request("`delimiter` is empty: give one such as `/`, or omit it"));
+        }
+        let cut = self.cut;
+        let Found { entries, prefixes, last } = node.handle().inspect(move |full| self.read(full)).await??;
+        let names = Names::with_history(node).await?;
+        let keys = entries.iter().map(|(entry, size)| api::Entry { size: *size, ..describe(entry, cut, &names) }).collect();
+        Ok(Page { keys, prefixes: Some(prefixes), next: last })
+    }
+
+    fn read(&self, full: &Full) -> Result<Found, CallError> {
+        let kv = full.kv().ok_or(CallError::NoKv)?;
+        kv.check_readable()?;
+        let (table, mut found, mut bytes) = (kv.table(), Found::default(), 0);
+        while found.entries.len() + found.prefixes.len() < self.limit && bytes < PAGE_BYTES {
+            let after = found.last.as_deref().or(self.after.as_deref()).map(|last| self.end_of(last));
+            let Some(row) = table.scan(&self.prefix, after.as_deref()).next() else { break };
+            let group = self.group(row.key());
+            found.last = Some(group.unwrap_or(row.key()).to_owned());
+            if let Some(group) = group {
+                found.prefixes.push(group.to_owned());
+                continue;
+            }
+            // The extra byte tells the encoder that a character at the end was split by the truncation.
+            let value = row.value()[..row.value().len().min(self.cut.saturating_add(1))].to_vec();
+            bytes += value.len();
+            let (left, via) = (table.remaining_ttl(row).map(Duration::from_millis), table.received_from(row));
+            found.entries.push((Entry { key: row.key().into(), value, version: row.version(), left, via }, row.value().len()));
+        }
+        Ok(found)
+    }
+
+    /// Returns the common prefix of the group that `key` belongs to, if any.
+    fn group<'a>(&self, key: &'a str) -> Option<&'a str> {
+        let at = key.strip_prefix(&self.prefix)?.find(&self.delimiter)?;
+        Some(&key[..self.prefix.len() + at + self.delimiter.len()])
+    }
+
+    /// Returns the position after which the listing continues: `key` itself, or an upper bound of the keys in its group.
+    fn end_of(&self, key: &str) -> String {
+        match self.group(key) {
+            Some(group) => group.to_owned() + &char::MAX.to_string().repeat(MAX_KEY / char::MAX.len_utf8()),
+            None => key.to_owned(),
+        }
+    }
+}
