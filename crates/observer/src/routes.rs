@@ -12,7 +12,7 @@ use bruit_http::Routes;
 pub fn routes() -> Routes<Observer> {
     vec![
         ("GET", "/", get(page::index)),
-        ("GET", "/page/{file}", get(page::file)),
+        ("GET", "/page/{*file}", get(page::file)),
         ("GET", "/v1/picture", get(view::picture)),
         ("GET", "/v1/nodes/{name}", get(view::node)),
         ("GET", "/v1/stream", get(stream::stream)),

@@ -75,6 +75,16 @@ fn cluster_view() {
 }
 
 #[test]
+fn dashboard_members_and_health() {
+    run_js_tests("members.mjs");
+}
+
+#[test]
+fn dashboard_key_value_browser() {
+    run_js_tests("store.mjs");
+}
+
+#[test]
 fn event_coverage_is_limited_to_observed_nodes() {
     run_js_tests("reach.mjs");
 }

@@ -1,18 +1,38 @@
-// Requests that change something, and what the server says against them.
+// Requests to the HTTP API.
+
+/** @typedef {{code: string, detail: string}} Problem The `code` is the API's, or `NO_RESPONSE`. */
+
+export const NO_RESPONSE = "no-response";
+/** A request to a frozen server or over a broken link would otherwise wait for minutes. */
+const TIMEOUT_MS = 30_000;
 
 /**
+ * Sends a request and parses its JSON response. Never throws.
+ * @param {string} path
+ * @param {{method?: string, body?: unknown, signal?: AbortSignal}} [options]
+ * @returns {Promise<{data: any, problem: Problem | null}>}
+ */
+export async function request(path, { method = "GET", body, signal } = {}) {
+  const json = body === undefined ? {} : { headers: { "content-type": "application/json" }, body: JSON.stringify(body) };
+  const timeout = AbortSignal.timeout(TIMEOUT_MS);
+  try {
+    const response = await fetch(path, { method, ...json, signal: signal ? AbortSignal.any([signal, timeout]) : timeout });
+    if (response.ok) return { data: await response.json(), problem: null };
+    const { code = "", detail = `the server returned status ${response.status}` } = await response.json().catch(() => ({}));
+    return { data: null, problem: { code, detail } };
+  } catch {
+    return { data: null, problem: { code: NO_RESPONSE, detail: "the server is not responding" } };
+  }
+}
+
+/**
+ * Sends a request that changes something.
  * @param {"POST" | "PUT"} method
  * @param {string} path
  * @param {unknown} body
- * @returns {Promise<string>} What went wrong; empty if nothing did.
+ * @returns {Promise<string>} The reason that it failed, or an empty string.
  */
 export async function ask(method, path, body) {
-  try {
-    const answer = await fetch(path, { method, headers: { "content-type": "application/json" }, body: JSON.stringify(body) });
-    if (answer.ok) return "";
-    const problem = await answer.json().catch(() => ({}));
-    return problem.detail ?? problem.title ?? `the server returned status ${answer.status}`;
-  } catch {
-    return "the server is not responding";
-  }
+  const { problem } = await request(path, { method, body });
+  return problem?.detail ?? "";
 }

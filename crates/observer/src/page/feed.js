@@ -1,14 +1,18 @@
-// The connection: fetches the picture, follows the stream, and does both again when something was missed.
+// The connection to the server: fetches a snapshot, follows the event stream, and repeats both after a gap.
+
+import { request } from "./ask.js";
 
 /** @import {Item, Picture} from "./types.js" */
 
-/** How long until a lost server is asked again. */
+/** The delay before a lost connection is retried. */
 const RETRY_MS = 1_000;
+/** The server sends traffic totals every second, so a stream that is silent for this long is broken. */
+const SILENCE_MS = 10_000;
 /** Sampled packets, per second and watched node. */
 const PACKET_RATE = 10;
-/** Items that wait for the picture: four seconds of the most that the server sends. */
-const MAX_MEANWHILE = 2_000;
-/** All that the page understands; the rest is for others. */
+/** The maximum number of items that wait for a snapshot: four seconds at the server's highest rate. */
+const MAX_PENDING = 2_000;
+/** The kinds of item that the page uses. */
 const KINDS = [
   "up",
   "refuted",
@@ -38,13 +42,16 @@ const KINDS = [
  */
 
 export class Feed {
+  /** When the data was last known to be current, in Unix milliseconds on the browser's clock. */
+  lastContact = 0;
   /** @type {EventSource | null} */
   #stream = null;
   #listener;
-  #waits = 0;
-  /** What was said while the picture is on its way. @type {Item[] | null} */
-  #meanwhile = null;
-  #again = false;
+  #retryTimer = 0;
+  #silenceTimer = 0;
+  /** The items received while a snapshot is being fetched. @type {Item[] | null} */
+  #pending = null;
+  #refreshAgain = false;
 
   /** @param {Listener} listener */
   constructor(listener) {
@@ -52,8 +59,8 @@ export class Feed {
   }
 
   /**
-   * Shows what there is at once, and again whenever the stream opens: nothing falls between it and that picture. What a
-   * stream that resumes was yet to tell may be of another server, or nothing if it had told nothing.
+   * Fetches a snapshot at once, and again whenever the stream opens, so that no change falls between the two. A resumed stream
+   * alone is not enough, because the server may have restarted.
    */
   start() {
     this.refresh();
@@ -61,53 +68,61 @@ export class Feed {
     const stream = new EventSource(`/v1/stream?packets=${PACKET_RATE}`);
     this.#stream = stream;
     stream.addEventListener("open", () => this.refresh());
-    stream.addEventListener("error", () => this.#lost(stream));
+    stream.addEventListener("error", () => this.#onLost(stream));
     stream.addEventListener("lagged", () => this.refresh());
-    for (const kind of KINDS) stream.addEventListener(kind, (said) => this.#item(kind, said));
+    for (const kind of KINDS) stream.addEventListener(kind, (message) => this.#onMessage(kind, message));
+    this.#resetSilenceTimer();
   }
 
-  /** Fetches the picture; what the stream says meanwhile is told after it. Asked for again meanwhile, it does so again. */
+  /** Fetches a snapshot, then delivers the items that arrived meanwhile. A call during a fetch schedules one more. */
   async refresh() {
-    this.#again = this.#meanwhile !== null;
-    if (this.#meanwhile) return;
-    const meanwhile = (this.#meanwhile = /** @type {Item[]} */ ([]));
-    try {
-      const answer = await fetch("/v1/picture");
-      if (!answer.ok) throw new Error(`${answer.status}`);
-      const picture = /** @type {Picture} */ (await answer.json());
-      this.#meanwhile = null;
-      this.#listener.onPicture(picture);
-      // A picture may still come from a server that has just ended.
-      if (this.#stream?.readyState === EventSource.OPEN) this.#listener.onConnection("live");
-      meanwhile.forEach((item) => this.#listener.onItem(item));
-      if (this.#again) this.refresh();
-    } catch {
-      this.#meanwhile = null;
-      if (this.#stream) this.#lost(this.#stream);
-    }
+    this.#refreshAgain = this.#pending !== null;
+    if (this.#pending) return;
+    const pending = (this.#pending = /** @type {Item[]} */ ([]));
+    const { data: picture } = await request("/v1/picture");
+    this.#pending = null;
+    if (!picture) return this.#onLost(this.#stream);
+    // A snapshot may arrive from a server that has just stopped, or that refuses the stream.
+    const isOpen = this.#stream?.readyState === EventSource.OPEN;
+    if (isOpen || this.lastContact === 0) this.lastContact = Date.now();
+    this.#listener.onPicture(picture);
+    if (isOpen) this.#listener.onConnection("live");
+    pending.forEach((item) => this.#listener.onItem(item));
+    if (this.#refreshAgain) this.refresh();
   }
 
-  /** @param {string} kind @param {MessageEvent<string>} said */
-  #item(kind, said) {
-    const item = { kind, ...JSON.parse(said.data), entry: said.lastEventId };
-    if (this.#meanwhile && this.#meanwhile.length < MAX_MEANWHILE) this.#meanwhile.push(item);
+  /** @param {string} kind @param {MessageEvent<string>} message */
+  #onMessage(kind, message) {
+    this.lastContact = Date.now();
+    this.#resetSilenceTimer();
+    const item = { kind, ...JSON.parse(message.data), entry: message.lastEventId };
+    if (this.#pending && this.#pending.length < MAX_PENDING) this.#pending.push(item);
     else this.#listener.onItem(item);
-    // An observer comes or goes, and all that it sees with it.
+    // A watched node has started or stopped, which adds or removes its whole view.
     if (kind === "runs") this.refresh();
   }
 
+  /** The browser reports no error if the server freezes or the network drops its packets. */
+  #resetSilenceTimer() {
+    window.clearTimeout(this.#silenceTimer);
+    this.#silenceTimer = window.setTimeout(() => {
+      this.#listener.onConnection("lost");
+      this.start();
+    }, SILENCE_MS);
+  }
+
   /**
-   * A stream that the browser has given up is opened anew; one that it reopens itself resumes after the last id.
-   * @param {EventSource} stream
+   * Reopens a stream that the browser has closed. One that the browser reopens itself resumes after the last id.
+   * @param {EventSource | null} stream
    */
-  #lost(stream) {
-    if (stream !== this.#stream) return;
+  #onLost(stream) {
+    if (!stream || stream !== this.#stream) return;
     this.#listener.onConnection("lost");
-    if (this.#waits) return;
-    this.#waits = window.setTimeout(() => {
-      this.#waits = 0;
-      if (stream.readyState === EventSource.CLOSED) this.start();
-      else if (stream.readyState === EventSource.OPEN) this.refresh();
+    if (this.#retryTimer) return;
+    this.#retryTimer = window.setTimeout(() => {
+      this.#retryTimer = 0;
+      if (this.#stream?.readyState === EventSource.CLOSED) this.start();
+      else if (this.#stream?.readyState === EventSource.OPEN) this.refresh();
     }, RETRY_MS);
   }
 }

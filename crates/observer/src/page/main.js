@@ -1,10 +1,12 @@
-// Starts the page: one world, one feed, the views, and the loop that draws them.
+// Starts the page: the connection, the views, the routing between them, and the loop that draws them.
 
 import { Accusations } from "./accusations.js";
 import { Averages } from "./averages.js";
 import { Charts } from "./charts.js";
 import { Cluster } from "./cluster.js";
+import { ConnectionBanner } from "./connection.js";
 import { Controls } from "./controls.js";
+import { Dashboard, DASHBOARD_VIEWS } from "./dashboard/dashboard.js";
 import { byId, say, set } from "./dom.js";
 import { Events } from "./events.js";
 import { ExchangeView } from "./exchange.js";
@@ -13,22 +15,35 @@ import { legend } from "./legend.js";
 import { Meter } from "./meter.js";
 import { Panel } from "./panel.js";
 import { Ring } from "./ring.js";
+import { currentRoute, href, navigate, watchRoute } from "./route.js";
 import { Scenes } from "./scenes.js";
 import { bannered, summed } from "./summary.js";
 import { startTheme } from "./theme.js";
 import { Timeline } from "./timeline.js";
 import { World } from "./world.js";
 
+/** @typedef {{update(): void, frame?(): void}} Component `update` runs when the world has changed, `frame` in every frame. */
+
 byId("legend").append(legend());
 const world = new World();
 const meter = new Meter();
 const feed = new Feed({
-  onPicture: (picture) => meter.spend(() => world.onPicture(picture)),
-  onItem: (item) => meter.spend(() => world.onItem(item)),
+  onPicture(picture) {
+    const isFirst = !world.known;
+    meter.spend(() => world.onPicture(picture));
+    dashboard.invalidate();
+    if (isFirst) showRoute();
+  },
+  onItem(item) {
+    meter.spend(() => world.onItem(item));
+    if (item.member) dashboard.onMemberChange(item.member.name);
+  },
   onConnection: (connection) => world.onConnection(connection),
 });
+const banner = new ConnectionBanner(world, feed);
+const dashboard = new Dashboard(world, feed);
 const cluster = new Cluster(world);
-/** @type {Record<string, {update(): void, frame?(): void}>} */
+/** The views that draw the world, which the timeline can replay. @type {Record<string, Component>} */
 const views = {
   cluster,
   exchange: new ExchangeView(world),
@@ -37,52 +52,88 @@ const views = {
   charts: new Charts(world),
 };
 const panel = new Panel(world, (name) => cluster.focus(name));
-/** @type {{update(): void, frame?(): void}[]} */
-const always = [new Events(world), new Averages(world), new Controls(world), panel, new Scenes(world), new Timeline(world)];
+/** The components that accompany each of those views. @type {Component[]} */
+const shared = [new Events(world), new Averages(world), new Controls(world), panel, new Scenes(world), new Timeline(world)];
 
+/** The name of the visible view. Empty until it is known whether the server is an agent or the demo. */
 let shown = "";
-/** The view that the address names. */
-function choose() {
-  const asked = location.hash.slice(1);
-  shown = asked in views ? asked : "cluster";
-  for (const name of Object.keys(views)) byId(`view-${name}`).hidden = name !== shown;
-  for (const link of document.querySelectorAll("nav a")) {
-    set(link, "aria-current", link.getAttribute("href") === `#${shown}` ? "page" : null);
-  }
-  set(document.body, "data-view", shown);
-  world.revision += 1;
+/** The node that the URL selects. @type {string | null} */
+let routedNode = null;
+
+/** @param {string} view The name in the URL, which may be empty or unknown. */
+function resolveView(view) {
+  if (Object.hasOwn(views, view)) return view;
+  if (!world.known) return "";
+  if (world.demo) return "cluster";
+  return DASHBOARD_VIEWS.includes(view) ? view : "members";
 }
 
-/** @param {string} name Of a view. */
-const link = (name) => /** @type {HTMLElement} */ (document.querySelector(`nav a[href="#${name}"]`));
+function showRoute() {
+  const { view, params } = currentRoute();
+  shown = resolveView(view);
+  const isReplayable = Object.hasOwn(views, shown);
+  for (const name of [...DASHBOARD_VIEWS, ...Object.keys(views)]) {
+    byId(`view-${name}`).hidden = name !== shown;
+    set(tab(name), "aria-current", name === shown ? "page" : null);
+  }
+  for (const id of ["side", "timeline"]) byId(id).hidden = !isReplayable;
+  set(document.body, "data-view", shown);
+  if (!isReplayable) world.clock.goLive();
+  routedNode = isReplayable ? params.get("node") : null;
+  world.chooseNode(routedNode);
+  panel.update();
+  dashboard.show({ view: shown, params });
+}
 
-let drawn = -1;
-/** @param {number} frame */
-function draw(frame) {
+/** @param {string} view */
+function tab(view) {
+  return /** @type {HTMLElement} */ (document.querySelector(`nav a[href="#${view}"]`));
+}
+
+function updateHeader() {
+  const [isAgent, { partial }] = [world.known && !world.demo, world.moment];
+  say(byId("summary"), summed(world));
+  bannered(world);
+  tab("members").hidden = !isAgent;
+  tab("kv").hidden = !isAgent || partial;
+  for (const view of ["exchange", "accusations"]) tab(view).hidden = partial;
+  tab("ring").hidden = !world.ring;
+}
+
+/** Records in the URL a node that the user has selected or deselected. */
+function routeSelection() {
+  if (world.node !== routedNode) navigate(href(shown, { node: world.node }, currentRoute().params));
+}
+
+let drawnRevision = -1;
+/** @param {number} time */
+function draw(time) {
   meter.spend(() => {
-    world.clock.tick(frame);
+    world.clock.tick(time);
+    const components = Object.hasOwn(views, shown) ? [views[shown], ...shared] : [];
     const revision = world.revision + (world.clock.live ? 0 : world.clock.shown);
-    if (revision !== drawn) {
-      drawn = revision;
-      say(byId("summary"), summed(world));
-      bannered(world);
-      for (const name of ["exchange", "accusations"]) link(name).hidden = world.moment.partial;
-      link("ring").hidden = !world.ring;
-      for (const part of [views[shown], ...always]) part.update();
+    if (revision !== drawnRevision) {
+      drawnRevision = revision;
+      updateHeader();
+      for (const component of components) component.update();
     }
-    views[shown].frame?.();
-    for (const part of always) part.frame?.();
+    for (const component of [...components, banner, dashboard]) component.frame?.();
   });
   meter.frame();
   requestAnimationFrame(draw);
 }
 
-window.addEventListener("hashchange", choose);
 window.addEventListener("keydown", (event) => {
-  if (event.key === "Escape") panel.close();
+  if (event.key === "Escape") {
+    panel.close();
+    dashboard.closeDetails(event);
+  }
+  routeSelection();
 });
+window.addEventListener("click", routeSelection);
 window.setInterval(() => world.keep(), 1_000);
 startTheme(() => (world.revision += 1));
-choose();
+watchRoute(showRoute);
+showRoute();
 feed.start();
 requestAnimationFrame(draw);

@@ -1,4 +1,4 @@
-// The line at the top, and the one that says that something is wrong.
+// The member counts in the header, and the label of a replayed moment.
 
 import { byId, say } from "./dom.js";
 import { clockTime, count } from "./words.js";
@@ -16,18 +16,8 @@ export function summed(world) {
   );
 }
 
-let lostAt = 0;
-
 /** @param {World} world */
 export function bannered(world) {
-  const banner = byId("banner");
-  if (world.connection !== "lost") lostAt = 0;
-  else if (lostAt === 0) lostAt = Date.now();
-  const gone = world.known
-    ? `The server is not responding. Showing its state as of ${clockTime(lostAt)}; retrying every second.`
-    : "The server is not responding; retrying every second.";
-  banner.hidden = lostAt === 0;
-  say(banner, lostAt > 0 ? gone : "");
   byId("past").hidden = world.clock.live;
   say(byId("past"), world.clock.live ? "" : shownPast(world));
 }

@@ -75,7 +75,7 @@ test("an agent's page shows the local value as escaped text, and hides the overl
   const here = machine();
   const one = await agent(here, "a", freePort());
   try {
-    const page = await browser.visit(one.page, { prepare: (page) => page.addInitScript(interceptKept) });
+    const page = await browser.visit(`${one.page}/#cluster`, { prepare: (page) => page.addInitScript(interceptKept) });
     await nodes(page, 1, "alive");
     assert.equal(await page.locator("#average").isVisible(), false);
     const inject = (kept) => page.evaluate((kept) => window.inject(kept), kept);

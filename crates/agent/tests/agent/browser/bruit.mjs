@@ -33,7 +33,7 @@ async function start(args, env, ready) {
     await setTimeout(20);
   }
   const gone = new Promise((ended) => child.once("exit", ended));
-  return { lines, stop: () => child.kill("SIGKILL") && gone };
+  return { lines, stop: () => child.kill("SIGKILL") && gone, signal: (name) => child.kill(name) };
 }
 
 const served = (lines) => lines.map((line) => /^page (http:\S+?)\/?$/.exec(line)?.[1]).find(Boolean);
@@ -52,7 +52,7 @@ export async function demo(...args) {
   return { page: served(lines), stop: async () => (await stop(), clear()) };
 }
 
-/** Starts an agent that serves its page on `port`. */
+/** Starts an agent that serves its page on `port`. `args` may override `--bind` and `--http`. */
 export async function agent({ env }, name, port, ...args) {
   const page = `http://127.0.0.1:${port}`;
   const answers = () =>
@@ -60,9 +60,10 @@ export async function agent({ env }, name, port, ...args) {
       (answer) => answer.ok,
       () => false,
     );
-  const flags = ["--node", name, "--bind", "127.0.0.1:0", "--profile", "local", "--http", `127.0.0.1:${port}`];
-  const { stop } = await start(["agent", ...flags, ...args], env, answers);
-  return { page, stop };
+  const defaults = { "--node": name, "--bind": "127.0.0.1:0", "--profile": "local", "--http": `127.0.0.1:${port}` };
+  const flags = Object.entries(defaults).filter(([flag]) => !args.includes(flag));
+  const { stop, signal } = await start(["agent", ...flags.flat(), ...args], env, answers);
+  return { page, stop, signal };
 }
 
 const ports = process.env.PORTS.split(" ").map(Number);

@@ -18,7 +18,7 @@ after(async () => {
 test("the page reconnects to a restarted agent", async () => {
   const port = freePort();
   const first = await agent(here, "a", port);
-  const page = await browser.visit(first.page);
+  const page = await browser.visit(`${first.page}/#cluster`);
   await nodes(page, 1, "alive");
   await first.stop();
   const banner = page.locator("#banner");
@@ -48,7 +48,7 @@ test("the page reconnects to a restarted agent", async () => {
 test("events published before the page reconnects are shown", async () => {
   const port = freePort();
   const first = await agent(here, "a", port);
-  const page = await browser.visit(first.page);
+  const page = await browser.visit(`${first.page}/#cluster`);
   await nodes(page, 1, "alive");
   await first.stop();
   await until(() => page.locator("#banner").isVisible(), "a banner");
@@ -76,7 +76,7 @@ test("a delayed response from a stopped agent does not hide the banner", async (
       await ended.opened;
       await route.fulfill({ response });
     });
-  const page = await browser.visit(first.page, { prepare });
+  const page = await browser.visit(`${first.page}/#cluster`, { prepare });
   await answered.opened;
   await first.stop();
   const banner = page.locator("#banner");

@@ -1,0 +1,185 @@
+// The member table. Its URL has the parameters `q` (filter), `status`, `sort`, `page` and `member` (selection).
+
+import { inOrder } from "../consensus.js";
+import { byId, h } from "../dom.js";
+import { href } from "../route.js";
+import { age, integer } from "./format.js";
+import { MemberDetails, tagList } from "./member.js";
+import { patch } from "./patch.js";
+import { Resource } from "./resource.js";
+import {
+  DetailsPane, literal, loadState, PAGE_SIZE, pageLink, placeholder, SearchField, statusLabel, tableArea,
+} from "./widgets.js";
+
+/** @import {Member} from "../types.js" */
+/** @import {Context} from "./types.js" */
+
+/** The event stream triggers a refresh after each change. Polling only detects members that were removed from the list. */
+const POLL_MS = 15_000;
+/** The number of tags in a row. The details have all of them. */
+const MAX_ROW_TAGS = 6;
+/** In the default order of the table, which puts failures first. */
+const STATUSES = ["dead", "suspect", "alive", "left"];
+
+/** @param {Member} member */
+const tagsText = ({ tags }) => Object.entries(tags).map(([key, value]) => `${key}=${value}`).join(" ");
+
+/** @type {{id: string, label: string, compare: (a: Member, b: Member) => number}[]} */
+const COLUMNS = [
+  { id: "name", label: "Name", compare: (a, b) => inOrder(a.name, b.name) },
+  { id: "status", label: "Status", compare: (a, b) => STATUSES.indexOf(a.status) - STATUSES.indexOf(b.status) },
+  { id: "since", label: "For", compare: (a, b) => a.since_ms - b.since_ms },
+  { id: "address", label: "Address", compare: (a, b) => inOrder(a.addresses[0], b.addresses[0]) },
+  { id: "tags", label: "Tags", compare: (a, b) => inOrder(tagsText(a), tagsText(b)) },
+];
+
+export class MembersView {
+  /** @type {Resource<Member[]>} */
+  #members;
+  #details;
+  pane;
+  #params = new URLSearchParams();
+  #search = new SearchField("Name, address or tag", (q) => this.#url({ q, page: null }));
+  #statuses = h("div", { class: "segments", role: "group", "aria-label": "Filter by status" });
+  #pager = h("div", { class: "pager" });
+  #table = tableArea();
+  /** The members that match the text filter, in order, and the inputs from which they were computed. */
+  #cache = { members: /** @type {Member[]} */ ([]), query: "", matches: /** @type {Member[]} */ ([]) };
+
+  /** @param {() => void} onChange */
+  constructor(onChange) {
+    this.#members = new Resource(POLL_MS, onChange);
+    this.#details = new MemberDetails(onChange);
+    const toolbar = h("div", { class: "toolbar" }, h("h2", {}, "Members"), this.#search.element, this.#statuses, this.#pager);
+    const list = h("div", { class: "card listing" }, toolbar, this.#table);
+    this.pane = new DetailsPane("Member details", list, this.#details.element);
+    byId("view-members").append(list, this.pane.element);
+  }
+
+  /** @param {URLSearchParams} params */
+  show(params) {
+    const listing = () => this.#url({ member: null });
+    const previous = listing();
+    this.#params = params;
+    if (listing() !== previous) this.#table.scrollTop = 0;
+    this.#search.show(params.get("q") ?? "");
+    this.pane.show(params.get("member"), params.get("member") ?? "", listing());
+  }
+
+  /** @param {string | null} name The member that has changed, or null if any may have. */
+  invalidate(name) {
+    this.#members.invalidate();
+    if (name === null || name === this.#params.get("member")) this.#details.invalidate();
+  }
+
+  /** @param {Context} context @param {boolean} visible */
+  poll(context, visible) {
+    this.#members.poll(visible ? "/v1/members" : null, context.online);
+    this.#details.poll(context, visible ? this.#selected() : undefined);
+  }
+
+  /** @param {Context} context */
+  render(context) {
+    const [members, status] = [this.#members.data, this.#params.get("status")];
+    const matches = members ? this.#matches(members) : [];
+    const rows = status ? matches.filter((member) => member.status === status) : matches;
+    const pages = Math.max(1, Math.ceil(rows.length / PAGE_SIZE));
+    const page = Math.min(pages, Math.max(1, Math.floor(Number(this.#params.get("page"))) || 1));
+    patch(this.#statuses, ...(members ? ["", ...STATUSES].map((status) => this.#statusLink(status, matches)) : []));
+    patch(this.#pager, ...(pages > 1 ? this.#pageLinks(page, pages, rows.length) : []));
+    patch(
+      this.#table,
+      loadState(this.#members, context),
+      context.partial ? h("p", { class: "soft note" }, "With partial membership, an agent lists only its neighbours.") : null,
+      rows.length > 0 ? this.#rows(rows.slice((page - 1) * PAGE_SIZE, page * PAGE_SIZE), context) : null,
+      members && rows.length === 0 ? placeholder("No member matches", h("a", { href: href("members") }, "Show all")) : null,
+    );
+    if (this.#params.has("member")) this.#details.render(context, this.#members, this.#selected());
+  }
+
+  /** @param {import("../route.js").Changes} changes */
+  #url(changes) {
+    return href("members", changes, this.#params);
+  }
+
+  #selected() {
+    const name = this.#params.get("member");
+    return name === null ? undefined : this.#members.data?.find((member) => member.name === name);
+  }
+
+  /** Returns the sort column and direction. A leading minus in the parameter reverses the order. */
+  #order() {
+    const sort = this.#params.get("sort") ?? "";
+    const column = COLUMNS.find(({ id }) => id === sort.replace(/^-/, "")) ?? COLUMNS[1];
+    return { column, descending: sort.startsWith("-") };
+  }
+
+  /**
+   * Returns the members that contain every word of the filter, in order.
+   * @param {Member[]} members
+   */
+  #matches(members) {
+    const [filter, { column, descending }] = [this.#params.get("q") ?? "", this.#order()];
+    const query = `${column.id} ${descending} ${filter}`;
+    if (this.#cache.members !== members || this.#cache.query !== query) {
+      const words = filter.toLowerCase().split(/\s+/);
+      const matches = members.filter((member) => {
+        const text = [member.name, member.status, ...member.addresses, tagsText(member)].join(" ").toLowerCase();
+        return words.every((word) => text.includes(word));
+      });
+      matches.sort((a, b) => column.compare(a, b) * (descending ? -1 : 1) || inOrder(a.name, b.name));
+      this.#cache = { members, query, matches };
+    }
+    return this.#cache.matches;
+  }
+
+  /** @param {string} status Empty for all members. @param {Member[]} matches */
+  #statusLink(status, matches) {
+    const count = status ? matches.filter((member) => member.status === status).length : matches.length;
+    const isCurrent = status === (this.#params.get("status") ?? "");
+    return h(
+      "a",
+      { href: this.#url({ status, page: null }), "aria-current": isCurrent ? "true" : null },
+      `${status || "all"} `,
+      h("b", { class: count > 0 && status ? status : null }, integer(count)),
+    );
+  }
+
+  /** @param {number} page @param {number} pages @param {number} total */
+  #pageLinks(page, pages, total) {
+    const url = (/** @type {number} */ to) => (to < 1 || to > pages ? null : this.#url({ page: to > 1 ? String(to) : null }));
+    const range = `${integer((page - 1) * PAGE_SIZE + 1)}–${integer(Math.min(total, page * PAGE_SIZE))} of ${integer(total)}`;
+    return [h("span", { class: "soft" }, range), pageLink("Previous", url(page - 1)), pageLink("Next", url(page + 1))];
+  }
+
+  /** @param {Member[]} members @param {Context} context */
+  #rows(members, context) {
+    const { column, descending } = this.#order();
+    const headers = COLUMNS.map(({ id, label }) => {
+      const direction = id !== column.id ? null : descending ? "descending" : "ascending";
+      const url = this.#url({ sort: direction === "ascending" ? `-${id}` : id, page: null });
+      return h("th", { scope: "col", class: `column-${id}`, "aria-sort": direction }, h("a", { href: url }, label));
+    });
+    return h(
+      "table",
+      { "data-id": "table", class: "rows member-rows", "aria-label": "Members" },
+      h("thead", {}, h("tr", {}, ...headers)),
+      h("tbody", {}, ...members.map((member) => this.#row(member, context))),
+    );
+  }
+
+  /** @param {Member} member @param {Context} context */
+  #row({ name, status, since_ms, addresses, tags }, { me, now }) {
+    const isSelected = name === this.#params.get("member");
+    const link = h("a", { href: this.#url({ member: name }), "aria-current": isSelected ? "true" : null }, literal(name));
+    return h(
+      "tr",
+      { "data-id": name },
+      h("th", { scope: "row" }, link, name === me ? h("span", { class: "soft small local" }, "this agent") : null),
+      h("td", {}, statusLabel(status)),
+      h("td", { class: "soft" }, age(since_ms + this.#members.age(now))),
+      h("td", { class: "mono" }, addresses.join(" ")),
+      h("td", {}, tagList(tags, MAX_ROW_TAGS)),
+    );
+  }
+}
