@@ -9,6 +9,7 @@ mod server;
 mod stage;
 mod status_counts;
 mod table;
+mod text;
 
 use crate::cli::{DemoOptions, Format};
 use crate::output;
@@ -32,8 +33,8 @@ use tokio::time::sleep;
 const DEFAULT_PAGE_ADDRESS: &str = "127.0.0.1:0";
 /// The maximum number of concurrent event streams to the page.
 const MAX_STREAMS: usize = 64;
-/// The minimum time for which a scene is displayed, so that fast scenes can be read.
-const MIN_SCENE_DISPLAY: Duration = Duration::from_millis(1_500);
+/// The pause after each scene, in which its caption and result can be read.
+const READING_TIME: Duration = Duration::from_secs(3);
 /// The capacity of the queue of commands from the keyboard and the page.
 const MAX_PENDING_COMMANDS: usize = 16;
 
@@ -58,20 +59,17 @@ async fn start(options: &DemoOptions) -> Result<(Stage, SceneResult, watch::Rece
     // All nodes run on one machine.
     let spread = options.spread.spread(Profile::Local, None);
     let mut stage = Stage::new(Cluster::empty(observer, spread, membership, options.ring), now);
-    stage.begin("start", "all nodes start in one process, each with its own sockets", Duration::from_secs(1));
+    stage.begin(scenes::START);
     stage.cluster.start(options.nodes, options.port).await?;
     let seen = format!("{} nodes, the first on {}", options.nodes, stage.cluster.slots[0].at);
-    let played = stage.end(Outcome::new(true, seen));
-    stage.cluster.observer.record_scene(played.clone());
+    let played = stage.end(scenes::START, Outcome::new(true, seen));
     Ok((stage, played, shown))
 }
 
 async fn play(stage: &mut Stage, scene: &Scene) -> Result<SceneResult> {
-    stage.begin(scene.step, scene.claim, scene.bound());
+    stage.begin(scene.caption);
     let outcome = (scene.play)(stage).await?;
-    let played = stage.end(outcome);
-    stage.cluster.observer.record_scene(played.clone());
-    Ok(played)
+    Ok(stage.end(scene.caption, outcome))
 }
 
 /// Plays all scenes. Exits 1 if one failed or exceeded its time limit.
@@ -141,7 +139,7 @@ async fn drive(
     } else {
         stage.cluster.join_all()?;
     }
-    stage.begin("", "", Duration::ZERO);
+    stage.end_scenes();
     while let Some((command, reply)) = match first.take() {
         Some(request) => Some(request),
         None => commands.recv().await,
@@ -156,7 +154,7 @@ async fn play_all(stage: &mut Stage, on_result: &mut impl AsyncFnMut(&SceneResul
     for scene in scenes::of(stage.cluster.membership) {
         let played = play(stage, scene).await?;
         on_result(&played).await;
-        sleep(MIN_SCENE_DISPLAY.saturating_sub(Duration::from_millis(played.ms))).await;
+        sleep(READING_TIME).await;
     }
     Ok(())
 }
@@ -166,7 +164,7 @@ async fn print(played: &SceneResult, format: Format) {
     let played = played.clone();
     let printed = spawn_blocking(move || match format {
         Format::Json => output::json(&played),
-        Format::Text => println!("{}", stage::result_line(&played)),
+        Format::Text => println!("{}", text::result_line(&played)),
     });
     // A closed pipe exits the process from within the task.
     let _ = printed.await;

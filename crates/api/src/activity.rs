@@ -44,6 +44,7 @@ keywords! {
         RingHealthy = "ring-well",
         RunState = "runs",
         Loss = "loss",
+        Caption = "caption",
         Scene = "scene",
         Packet = "packet",
         Traffic = "traffic",
@@ -107,12 +108,15 @@ pub struct Activity {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schemars(range(max = 100)))]
     pub percent: Option<u32>,
-    /// The name of the scene.
+    /// The name of the scene. A `caption` event without it means that the scenes have ended.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub step: Option<String>,
     /// The property that the scene demonstrates.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub claim: Option<String>,
+    /// The condition that stops the scene's timer.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub goal: Option<String>,
     /// The observed result.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub seen: Option<String>,
@@ -125,7 +129,7 @@ pub struct Activity {
     /// Whether the scene reached its goal within the time limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ok: Option<bool>,
-    /// The scene's duration, in milliseconds.
+    /// The time from the scene's first action until its goal was reached, in milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ms: Option<u64>,
     /// The size in bytes of one packet, of the total traffic, or of SYN, ACK and ACK2.

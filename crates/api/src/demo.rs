@@ -61,6 +61,21 @@ pub struct Done {
     pub done: bool,
 }
 
+/// The description of the scene that the demo is showing.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct SceneCaption {
+    /// The name of the scene.
+    pub step: String,
+    /// The property that the scene demonstrates.
+    pub claim: String,
+    /// The condition that stops the scene's timer.
+    pub goal: String,
+    /// The scene's time limit, in milliseconds.
+    pub bound: u64,
+}
+
 /// The result of a scene.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Scene"))]
@@ -70,6 +85,8 @@ pub struct SceneResult {
     pub step: String,
     /// The property that the scene demonstrates.
     pub claim: String,
+    /// The condition that stops the scene's timer.
+    pub goal: String,
     /// The observed result.
     pub seen: String,
     /// The scene's time limit, in milliseconds.
@@ -78,7 +95,7 @@ pub struct SceneResult {
     pub done: bool,
     /// Whether the scene reached its goal within the time limit.
     pub ok: bool,
-    /// The scene's duration, in milliseconds.
+    /// The time from the scene's first action until its goal was reached, in milliseconds.
     pub ms: u64,
     /// The number of bytes that all nodes sent during the scene.
     pub bytes: u64,

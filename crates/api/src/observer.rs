@@ -1,5 +1,6 @@
 //! The snapshots that the web page shows.
 
+use crate::demo::{SceneCaption, SceneResult};
 use crate::events::InfectionState;
 use crate::membership::{Member, MemberStatus, MembershipMode};
 #[cfg(test)]
@@ -58,6 +59,12 @@ pub struct Picture {
     pub events: Vec<PictureEvent>,
     /// The watched nodes that have each event, keyed by event id.
     pub infections: BTreeMap<String, Vec<Delivery>>,
+    /// Demo only: the current scene. Absent once the scenes have ended.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub caption: Option<SceneCaption>,
+    /// Demo only: the results of the scenes played so far, in order.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub scenes: Option<Vec<SceneResult>>,
 }
 
 /// A node in a snapshot.

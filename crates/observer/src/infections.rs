@@ -26,7 +26,7 @@ fn at_ms(entry: &Activity) -> f64 {
 }
 
 /// The progress of an event's dissemination among the watched nodes.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Coverage {
     /// The number of nodes that have the event and still forward it.
     pub infective: usize,
@@ -34,15 +34,10 @@ pub struct Coverage {
     pub removed: usize,
     /// The number of nodes that received the event, indexed by hop count. The origin is at index 0.
     pub hops: Vec<usize>,
-    /// The times of the first and the last delivery, in Unix milliseconds.
-    pub between_ms: Option<(u64, u64)>,
-}
-
-impl Coverage {
-    /// Returns an upper bound on the milliseconds between the first and last delivery, allowing for truncated timestamps.
-    pub fn within_ms(&self) -> Option<u64> {
-        self.between_ms.map(|(first, last)| last - first + 1)
-    }
+    /// The milliseconds from the first delivery, which is at the origin, to the latest one.
+    pub delivery_ms: f64,
+    /// The milliseconds from the first delivery to the latest time at which a node stopped forwarding the event.
+    pub forwarding_ms: f64,
 }
 
 impl Infections {
@@ -78,12 +73,11 @@ impl Infections {
         }
     }
 
-    /// Records that `node` has stopped forwarding an event.
+    /// Records that `node` has stopped forwarding an event. As with deliveries, a repeat after a restart is ignored.
     pub(super) fn stopped_forwarding(&mut self, node: &str, event: &Activity) {
         let tracked = self.0.iter_mut().find(|tracked| event.id.as_ref() == Some(&tracked.event.id));
-        if let Some(infection) =
-            tracked.and_then(|tracked| tracked.infections.iter_mut().find(|infection| infection.node == node))
-        {
+        let infection = tracked.and_then(|tracked| tracked.infections.iter_mut().find(|infection| infection.node == node));
+        if let Some(infection) = infection.filter(|infection| infection.removed_ms.is_none()) {
             (infection.state, infection.removed_ms) = (InfectionState::Removed, Some(at_ms(event)));
         }
     }
@@ -91,14 +85,17 @@ impl Infections {
     /// Returns the coverage of the event `id` among the watched nodes.
     pub(super) fn coverage(&self, id: &str) -> Coverage {
         let mut coverage = Coverage::default();
-        for infection in self.0.iter().filter(|tracked| tracked.event.id == id).flat_map(|tracked| &tracked.infections) {
+        let Some(TrackedEvent { event, infections }) = self.0.iter().find(|tracked| tracked.event.id == id) else {
+            return coverage;
+        };
+        let first = infections.iter().map(|infection| infection.at_ms).fold(event.at_ms, f64::min);
+        for infection in infections {
             *if infection.removed_ms.is_some() { &mut coverage.removed } else { &mut coverage.infective } += 1;
             let hop = usize::from(infection.hop);
             coverage.hops.resize(coverage.hops.len().max(hop + 1), 0);
             coverage.hops[hop] += 1;
-            let at = infection.at_ms as u64;
-            let (first, last) = coverage.between_ms.unwrap_or((at, at));
-            coverage.between_ms = Some((first.min(at), last.max(at)));
+            coverage.delivery_ms = coverage.delivery_ms.max(infection.at_ms - first);
+            coverage.forwarding_ms = coverage.forwarding_ms.max(infection.removed_ms.unwrap_or(first) - first);
         }
         coverage
     }
@@ -131,9 +128,11 @@ mod tests {
             infections.delivered(node, &event);
         }
         assert_eq!(infections.infections()["0"].len(), 2);
-        infections.stopped_forwarding("n2", &event(0));
-        assert_eq!(infections.coverage("0"), Coverage { infective: 1, removed: 1, hops: vec![2], between_ms: Some((7, 9)) });
-        assert_eq!(infections.coverage("0").within_ms(), Some(3));
+        for at_ms in [20, 5_000] {
+            infections.stopped_forwarding("n2", &Activity { at_ms: Some(at_ms.into()), ..event(0) });
+        }
+        let expected = Coverage { infective: 1, removed: 1, hops: vec![2], delivery_ms: 2.25, forwarding_ms: 12.75 };
+        assert_eq!(infections.coverage("0"), expected);
         (1..=MAX_EVENTS).for_each(|id| infections.delivered("n1", &event(id)));
         assert_eq!(infections.events().len(), MAX_EVENTS);
         assert!(!infections.infections().contains_key("0"));

@@ -28,7 +28,7 @@ pub use watched::{RunState, Watched};
 use axum::http::StatusCode;
 use bruit::{Event, Events, Membership, Node};
 use bruit_api::activity::{Activity, ActivityKind, Size};
-use bruit_api::demo::SceneResult;
+use bruit_api::demo::{SceneCaption, SceneResult};
 use bruit_http::Problem;
 use infections::Infections;
 use names::{Departed, NameCache};
@@ -60,6 +60,8 @@ pub struct Observed {
     packets: Packets,
     /// The packet loss that the demo injects, in percent.
     loss: AtomicU32,
+    /// The demo's current scene, if any.
+    caption: Mutex<Option<SceneCaption>>,
     /// The results of the demo scenes played so far. Each scene runs once, so there are about a dozen.
     scenes: Mutex<Vec<SceneResult>>,
     /// The maximum number of open streams, and a semaphore with the remaining capacity.
@@ -103,6 +105,7 @@ impl Observer {
             infections: Mutex::default(),
             packets: Packets::default(),
             loss: AtomicU32::new(0),
+            caption: Mutex::default(),
             scenes: Mutex::default(),
             streams: (max_streams, Semaphore::new(max_streams)),
         }))
@@ -196,12 +199,25 @@ impl Observed {
         lock(&self.infections).coverage(event)
     }
 
+    /// Records that a demo scene has begun or, with `None`, that the scenes have ended.
+    pub fn set_caption(&self, caption: Option<SceneCaption>) {
+        lock(&self.caption).clone_from(&caption);
+        let activity = activity::now(ActivityKind::Caption);
+        self.journal.add(&match caption {
+            Some(SceneCaption { step, claim, goal, bound }) => {
+                Activity { step: Some(step), claim: Some(claim), goal: Some(goal), bound: Some(bound), ..activity }
+            }
+            None => activity,
+        });
+    }
+
     /// Records the result of a demo scene.
     pub fn record_scene(&self, scene: SceneResult) {
         lock(&self.scenes).push(scene.clone());
         self.journal.add(&Activity {
             step: Some(scene.step),
             claim: Some(scene.claim),
+            goal: Some(scene.goal),
             seen: Some(scene.seen),
             bound: Some(scene.bound),
             done: Some(scene.done),

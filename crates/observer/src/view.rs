@@ -92,6 +92,8 @@ pub(super) async fn picture(State(observer): State<Observer>) -> JsonResult<Pict
         views: watched.iter().zip(&views).filter_map(|(node, view)| Some((node.name.clone(), convert(view.as_ref()?)))).collect(),
         events: infections.events(),
         infections: infections.infections(),
+        caption: lock(&observer.caption).clone(),
+        scenes: observer.is_demo().then(|| observer.scenes()),
     }))
 }
 

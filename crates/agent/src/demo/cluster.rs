@@ -95,7 +95,8 @@ impl Cluster {
         let slot = &mut self.slots[i];
         let node = Node::bind(slot.at.to_string()).name(&slot.name).config(self.core.clone());
         let node = node.membership(self.membership).aggregate(Arc::clone(&self.aggregate));
-        let node = if self.membership == Membership::Partial { node } else { node.state(Arc::clone(&self.state)) };
+        let is_partial = self.membership == Membership::Partial;
+        let node = if is_partial { node } else { node.state(Arc::clone(&self.state)).kv(bruit::kv::Config::default()) };
         let node = if self.ring { node.ring(Default::default()).ring_status(RingStatus::Ready) } else { node };
         let node = node.start().await.with_context(|| format!("cannot start {}", slot.name))?;
         slot.at = node.local_addr();

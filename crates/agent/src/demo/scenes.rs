@@ -15,6 +15,7 @@ mod refill;
 mod restart;
 mod resume;
 mod stop;
+mod write;
 
 use super::stage::{Outcome, SceneFuture, Stage};
 use anyhow::Result;
@@ -23,21 +24,33 @@ use std::time::Duration;
 
 /// A scripted step of the demo.
 pub(super) struct Scene {
-    pub(super) step: &'static str,
-    pub(super) claim: &'static str,
-    /// The time limit, in seconds.
-    pub(super) bound: u64,
+    pub(super) caption: Caption,
     pub(super) play: for<'a> fn(&'a mut Stage) -> SceneFuture<'a>,
 }
 
-impl Scene {
-    pub(super) fn bound(&self) -> Duration {
-        Duration::from_secs(self.bound)
-    }
+/// The description of a scene.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Caption {
+    /// The name of the scene.
+    pub(super) step: &'static str,
+    /// The property that the scene demonstrates.
+    pub(super) claim: &'static str,
+    /// The condition that stops the timer, worded to follow "until".
+    pub(super) goal: &'static str,
+    /// The time limit for reaching the goal.
+    pub(super) bound: Duration,
 }
 
+/// The caption of the first scene, which creates the cluster that the others act on.
+pub(super) const START: Caption = Caption {
+    step: "start",
+    claim: "all nodes start in one process, each with its own sockets",
+    goal: "every node is listening",
+    bound: Duration::from_secs(1),
+};
+
 /// The scenes for full membership, in order. [`LAST`] is separate, because it leaves no nodes to interact with.
-const FULL_SCENES: [Scene; 11] = [
+const FULL_SCENES: [Scene; 12] = [
     join::SCENE,
     event::SCENE,
     exchange::SCENE,
@@ -48,6 +61,7 @@ const FULL_SCENES: [Scene; 11] = [
     resume::SCENE,
     cut::SCENE,
     heal::SCENE,
+    write::SCENE,
     leave::SCENE,
 ];
 
@@ -72,16 +86,23 @@ fn paused_node(stage: &Stage) -> usize {
     stage.cluster.slots.len() - 1
 }
 
+/// Returns the node that crashes after its write.
+fn writer(stage: &Stage) -> usize {
+    2 * stage.cluster.slots.len() / 3
+}
+
 /// Returns the node that leaves.
 fn leaver(stage: &Stage) -> usize {
     stage.cluster.slots.len() / 3
 }
 
-/// Defines `SCENE` from a name, a time limit, a caption and an `async fn`.
+/// Defines `SCENE` from the fields of its [`Caption`] and an `async fn`.
 macro_rules! scene {
-    ($step:literal, $bound:literal s, $claim:literal, $play:path) => {
-        pub(super) const SCENE: super::Scene =
-            super::Scene { step: $step, claim: $claim, bound: $bound, play: |stage| Box::pin($play(stage)) };
+    ($step:literal, $bound:literal s, $claim:literal, until $goal:literal, $play:path) => {
+        pub(super) const SCENE: super::Scene = super::Scene {
+            caption: super::Caption { step: $step, claim: $claim, goal: $goal, bound: std::time::Duration::from_secs($bound) },
+            play: |stage| Box::pin($play(stage)),
+        };
     };
 }
 use scene;

@@ -1,10 +1,11 @@
 //! The context in which scenes run: the cluster, the observed suspicions, and the current scene's timer.
 
 use super::cluster::Cluster;
+use super::scenes::Caption;
 use super::status_counts::StatusCounts;
 use anyhow::Result;
 use bruit::{Event, PeerId, Status};
-use bruit_api::demo::SceneResult;
+use bruit_api::demo::{SceneCaption, SceneResult};
 use bruit_observer::View;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -32,8 +33,9 @@ impl Outcome {
 /// The current scene, as the terminal UI shows it.
 #[derive(Clone, Debug, Default)]
 pub(super) struct CurrentScene {
-    pub(super) step: &'static str,
-    pub(super) claim: &'static str,
+    /// `None` once the scenes have ended.
+    pub(super) caption: Option<Caption>,
+    /// The scene's live details.
     pub(super) lines: Vec<String>,
 }
 
@@ -46,7 +48,7 @@ pub(super) struct Stage {
     /// The start of the current scene. `bound` is its time limit, and `took` its duration once it has reached its goal.
     start: Instant,
     bound: Duration,
-    took: Duration,
+    took: Option<Duration>,
     /// The total bytes sent when the scene began.
     sent: u64,
 }
@@ -56,32 +58,47 @@ pub(super) type Views = Vec<Option<View>>;
 
 impl Stage {
     pub(super) fn new(cluster: Cluster, now: watch::Sender<CurrentScene>) -> Stage {
-        let (start, none) = (Instant::now(), Duration::ZERO);
-        Stage { cluster, accused: Vec::new(), now, start, bound: none, took: none, sent: 0 }
+        Stage { cluster, accused: Vec::new(), now, start: Instant::now(), bound: Duration::ZERO, took: None, sent: 0 }
     }
 
     /// Begins a scene and starts its timer.
-    pub(super) fn begin(&mut self, step: &'static str, claim: &'static str, bound: Duration) {
-        (self.start, self.bound, self.took) = (Instant::now(), bound, Duration::ZERO);
+    pub(super) fn begin(&mut self, caption: Caption) {
+        let Caption { step, claim, goal, bound } = caption;
+        (self.start, self.bound, self.took) = (Instant::now(), bound, None);
         self.sent = self.cluster.bytes();
         self.accused.clear();
-        self.now.send_replace(CurrentScene { step, claim, lines: Vec::new() });
-    }
-
-    /// Ends the current scene and returns its result.
-    pub(super) fn end(&self, outcome: Outcome) -> SceneResult {
-        let took = if self.took.is_zero() { self.start.elapsed() } else { self.took };
-        let (step, claim) = (self.now.borrow().step, self.now.borrow().claim);
-        SceneResult {
+        self.now.send_replace(CurrentScene { caption: Some(caption), lines: Vec::new() });
+        let bound = bound.as_millis() as u64;
+        self.cluster.observer.set_caption(Some(SceneCaption {
             step: step.into(),
             claim: claim.into(),
+            goal: goal.into(),
+            bound,
+        }));
+    }
+
+    /// Ends the current scene, and records and returns its result. The caption remains until the next scene begins.
+    pub(super) fn end(&self, Caption { step, claim, goal, bound }: Caption, outcome: Outcome) -> SceneResult {
+        let took = self.took.unwrap_or_else(|| self.start.elapsed());
+        let result = SceneResult {
+            step: step.into(),
+            claim: claim.into(),
+            goal: goal.into(),
             seen: outcome.seen,
-            bound: self.bound.as_millis() as u64,
+            bound: bound.as_millis() as u64,
             done: outcome.done,
-            ok: outcome.done && took.as_millis() <= self.bound.as_millis(),
+            ok: outcome.done && took.as_millis() <= bound.as_millis(),
             ms: took.as_millis() as u64,
             bytes: self.cluster.bytes() - self.sent,
-        }
+        };
+        self.cluster.observer.record_scene(result.clone());
+        result
+    }
+
+    /// Removes the caption, because the demo is now interactive.
+    pub(super) fn end_scenes(&self) {
+        self.now.send_replace(CurrentScene::default());
+        self.cluster.observer.set_caption(None);
     }
 
     /// Shows these lines below the scene's caption.
@@ -99,8 +116,8 @@ impl Stage {
             self.collect_suspicions();
             let views = self.views().await;
             let (done, seen) = check(self, &views);
-            self.took = self.start.elapsed();
-            if done || self.took > self.bound + OVERTIME {
+            self.done();
+            if done || !self.has_time_left() {
                 return Outcome { done, seen };
             }
             sleep(POLL_INTERVAL).await;
@@ -151,7 +168,12 @@ impl Stage {
 
     /// Records the elapsed time as the scene's duration.
     pub(super) fn done(&mut self) {
-        self.took = self.start.elapsed();
+        self.set_duration(self.start.elapsed());
+    }
+
+    /// Records the scene's duration, for a scene that measures it itself.
+    pub(super) fn set_duration(&mut self, duration: Duration) {
+        self.took = Some(duration);
     }
 
     /// Returns whether the scene is still within its time limit plus overtime.
@@ -200,21 +222,6 @@ impl Stage {
         let id = PeerId::named(name);
         views.iter().flatten().filter(|view| view.get(&id).is_some_and(|entry| entry.status == status)).count()
     }
-}
-
-/// Returns the label for a scene's result, given the fields `ok` and `done` of its [`SceneResult`].
-pub(super) fn verdict(ok: bool, done: bool) -> &'static str {
-    match (ok, done) {
-        (true, _) => "ok",
-        (false, true) => "LATE",
-        (false, false) => "FAIL",
-    }
-}
-
-/// Formats the result of a scene as one line.
-pub(super) fn result_line(SceneResult { step, seen, bound, done, ok, ms, bytes, .. }: &SceneResult) -> String {
-    let verdict = verdict(*ok, *done);
-    format!("{step:<8} {verdict:<4} {ms:>6} of {bound:>6} ms {bytes:>9} B  {seen}")
 }
 
 /// The future that plays a scene.

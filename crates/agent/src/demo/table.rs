@@ -4,6 +4,7 @@ use super::command::{Command, CommandRequest};
 use super::faults::Direction;
 use super::stage::CurrentScene;
 use super::status_counts::StatusCounts;
+use super::text;
 use anyhow::Result;
 use bruit_api::demo::SceneResult;
 use bruit_observer::{Observer, RunState, Watched};
@@ -11,7 +12,7 @@ use ratatui::crossterm::event::{self, Event as Input, KeyCode, KeyEventKind, Key
 use ratatui::layout::{Constraint, Layout, Rect};
 use ratatui::style::{Color, Modifier, Style};
 use ratatui::text::{Line, Span};
-use ratatui::widgets::{Block, Paragraph, Wrap};
+use ratatui::widgets::{Block, Paragraph};
 use ratatui::{DefaultTerminal, Frame};
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
@@ -26,9 +27,9 @@ const MAX_PENDING_KEYS: usize = 16;
 const CELL_WIDTH: u16 = 26;
 /// The maximum number of nodes that one log line lists by name.
 const MAX_LISTED_NODES: usize = 6;
-/// The number of lines below a scene's caption.
-const DETAIL_LINES: u16 = 4;
-const HELP: &str = "arrows  k kill  r restart  p pause  c partition  h heal  l leave  e event  q quit";
+/// The minimum number of lines in the scene's box. Most scenes fit in it, so that the log below does not move.
+const MIN_SCENE_LINES: usize = 6;
+const HELP: &str = "←↑↓→  k kill  r restart  p pause  c partition  h heal  l leave  e event  q quit";
 
 pub(super) struct Table {
     observer: Observer,
@@ -36,9 +37,10 @@ pub(super) struct Table {
     commands: mpsc::Sender<CommandRequest>,
     page: SocketAddr,
     nodes: Vec<(Watched, StatusCounts)>,
-    /// The number of scenes whose results have been logged.
-    logged_scenes: usize,
-    log: VecDeque<String>,
+    /// The results of the scenes played so far. All of them have been logged.
+    scenes: Vec<SceneResult>,
+    /// Each entry is the time since `start` and a message.
+    log: VecDeque<(Duration, String)>,
     selected: usize,
     columns: usize,
     start: Instant,
@@ -60,7 +62,7 @@ impl Table {
             commands,
             page,
             nodes: Vec::new(),
-            logged_scenes: 0,
+            scenes: Vec::new(),
             log: VecDeque::new(),
             selected: 0,
             columns: 1,
@@ -162,11 +164,10 @@ impl Table {
             self.log_line(format!("{}{more}: {seen}", names[..names.len().min(MAX_LISTED_NODES)].join(", ")));
         }
         let scenes = self.observer.scenes();
-        for SceneResult { step, seen, ok, done, ms, bound, .. } in scenes.iter().skip(self.logged_scenes) {
-            let verdict = super::stage::verdict(*ok, *done);
-            self.log_line(format!("{step} {verdict}, {ms} of {bound} ms: {seen}"));
+        for scene in scenes.iter().skip(self.scenes.len()) {
+            self.log_line(format!("{} {}, {}: {}", scene.step, text::verdict(scene), text::timing(scene), scene.seen));
         }
-        self.logged_scenes = scenes.len();
+        self.scenes = scenes;
         let failed: Vec<String> =
             self.pending.iter_mut().filter_map(|x| x.try_recv().ok()?.err()).map(|e| format!("{e:#}")).collect();
         failed.into_iter().for_each(|why| self.log_line(why));
@@ -174,7 +175,7 @@ impl Table {
     }
 
     fn log_line(&mut self, line: String) {
-        self.log.push_back(format!("{:>6.1} s  {line}", self.start.elapsed().as_secs_f64()));
+        self.log.push_back((self.start.elapsed(), line));
         if self.log.len() > MAX_LOG_LINES {
             self.log.pop_front();
         }
@@ -183,10 +184,12 @@ impl Table {
     fn draw(&mut self, frame: &mut Frame<'_>) {
         self.columns = usize::from((frame.area().width.saturating_sub(2) / CELL_WIDTH).max(1));
         let rows = self.nodes.len().div_ceil(self.columns) as u16 + 2;
-        let parts = [Constraint::Max(rows), Constraint::Length(DETAIL_LINES + 4), Constraint::Min(3), Constraint::Length(1)];
+        let (title, lines) = self.scene(usize::from(frame.area().width.saturating_sub(2)));
+        let height = lines.len().max(MIN_SCENE_LINES) as u16 + 2;
+        let parts = [Constraint::Max(rows), Constraint::Length(height), Constraint::Min(3), Constraint::Length(1)];
         let [top, scene, log, bottom] = Layout::vertical(parts).areas(frame.area());
         self.draw_nodes(frame, top);
-        self.draw_scene(frame, scene);
+        frame.render_widget(Paragraph::new(lines).block(Block::bordered().title(format!(" {title} "))), scene);
         self.draw_log(frame, log);
         frame.render_widget(Line::from(HELP), bottom);
     }
@@ -198,27 +201,42 @@ impl Table {
         frame.render_widget(Paragraph::new(lines).block(block), area);
     }
 
-    fn draw_scene(&self, frame: &mut Frame<'_>, area: Rect) {
-        let now = self.now.borrow().clone();
-        let interactive = now.step.is_empty();
-        let title = if interactive { " interactive ".into() } else { format!(" {} ", now.step) };
-        let mut lines = vec![Line::styled(now.claim, Style::new().add_modifier(Modifier::BOLD))];
-        lines.extend(now.lines.iter().map(|line| Line::from(line.as_str())));
-        if let Some((node, seen)) = self.nodes.get(self.selected).filter(|_| interactive) {
-            let phi = seen.phi.map_or("-".into(), |phi| format!("{phi:.1}"));
-            lines = vec![
-                Line::from(format!("{} at {}, {}", node.name, node.address, node.run_state.as_str())),
-                Line::from(format!("seen by others as {seen}, incarnation {}, max phi {phi}", seen.incarnation)),
-            ];
-        }
-        frame.render_widget(Paragraph::new(lines).wrap(Wrap { trim: false }).block(Block::bordered().title(title)), area);
+    /// Returns the title and the lines of the scene's box, wrapped to `width`. After the scenes, it describes the selected node.
+    fn scene(&self, width: usize) -> (&'static str, Vec<Line<'static>>) {
+        let styled = |line: &str, style: Style| text::wrap(line, width).into_iter().map(move |part| Line::styled(part, style));
+        let plain = |lines: Vec<String>| lines.iter().flat_map(|line| styled(line, Style::new())).collect::<Vec<_>>();
+        let CurrentScene { caption, lines: details } = self.now.borrow().clone();
+        let Some(caption) = caption else { return ("interactive", plain(self.selected_node())) };
+        let progress = match self.scenes.last().filter(|result| result.step == caption.step) {
+            Some(result) => vec![format!("{}, {}", text::verdict(result), text::timing(result)), result.seen.clone()],
+            None => vec![format!("waiting {}", text::goal(caption.goal, caption.bound.as_millis() as u64))],
+        };
+        let claim = styled(caption.claim, Style::new().add_modifier(Modifier::BOLD));
+        (caption.step, claim.chain(plain(progress)).chain(plain(details)).collect())
+    }
+
+    /// Describes the selected node.
+    fn selected_node(&self) -> Vec<String> {
+        let Some((node, seen)) = self.nodes.get(self.selected) else { return Vec::new() };
+        let phi = seen.phi.map_or("-".into(), |phi| format!("{phi:.1}"));
+        let run_state = if node.run_state == RunState::Running { "running" } else { node.run_state.as_str() };
+        vec![
+            format!("{} at {}, {run_state}", node.name, node.address),
+            format!("seen by others as {seen}, incarnation {}, max phi {phi}", seen.incarnation),
+        ]
     }
 
     fn draw_log(&self, frame: &mut Frame<'_>, area: Rect) {
-        let fits = usize::from(area.height.saturating_sub(2));
-        let lines: Vec<Line<'_>> =
-            self.log.iter().skip(self.log.len().saturating_sub(fits)).map(|line| Line::from(line.as_str())).collect();
-        frame.render_widget(Paragraph::new(lines).block(Block::bordered().title(" log ")), area);
+        let mut lines = Vec::new();
+        for (at, message) in &self.log {
+            let time = format!("{:>6.1} s  ", at.as_secs_f64());
+            let parts = text::wrap(message, usize::from(area.width).saturating_sub(2 + time.len()));
+            for (i, part) in parts.iter().enumerate() {
+                lines.push(Line::from(format!("{:width$}{part}", if i == 0 { &time } else { "" }, width = time.len())));
+            }
+        }
+        let newest = lines.split_off(lines.len().saturating_sub(usize::from(area.height.saturating_sub(2))));
+        frame.render_widget(Paragraph::new(newest).block(Block::bordered().title(" log, by time since the start ")), area);
     }
 }
 
@@ -235,7 +253,8 @@ fn cell((node, seen): &(Watched, StatusCounts), selected: bool) -> Span<'static>
         RunState::Running => "",
         other => other.as_str(),
     };
-    let text = format!("{sign} {:<4}{word:<8}{:<6}{runs:<8}", node.name, format!("{by}/{}", seen.total()));
+    let text = format!("{sign} {:<3} {word:<5} {by}/{} {runs}", node.name, seen.total());
+    let text = format!("{text:<0$}", usize::from(CELL_WIDTH));
     let style = Style::new().fg(colour);
     Span::styled(text, if selected { style.add_modifier(Modifier::REVERSED) } else { style })
 }

@@ -85,6 +85,11 @@ fn dashboard_key_value_browser() {
 }
 
 #[test]
+fn demo_scenes_are_explained() {
+    run_js_tests("scenes.mjs");
+}
+
+#[test]
 fn event_coverage_is_limited_to_observed_nodes() {
     run_js_tests("reach.mjs");
 }

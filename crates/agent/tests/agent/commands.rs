@@ -35,7 +35,7 @@ fn assert_exit(out: &Output, code: i32) {
 
 #[test]
 fn demo_script_completes_every_scene() {
-    assert_demo_plays(&[], "start join event exchange average kill restart pause resume cut heal leave stop");
+    assert_demo_plays(&[], "start join event exchange average kill restart pause resume cut heal write leave stop");
 }
 
 #[test]
@@ -55,7 +55,7 @@ fn assert_demo_plays(options: &[&str], scenes: &str) {
     for step in &steps {
         assert_eq!(step["done"], true, "{step}");
         assert!(step["ok"] == (step["ms"].as_u64() <= step["bound"].as_u64()) && step["bytes"].is_u64(), "{step}");
-        assert!(step["seen"].is_string() && step["claim"].is_string(), "{step}");
+        assert!(step["seen"].is_string() && step["claim"].is_string() && step["goal"].is_string(), "{step}");
     }
 }
 
@@ -65,7 +65,9 @@ fn demo_prints_plain_lines_to_a_pipe() {
     let printed = text(&out.stdout);
     let verdict = |line: &str| line.split_whitespace().nth(1).map(str::to_owned).unwrap_or_default();
     assert_exit(&out, printed.lines().any(|line| verdict(line) == "LATE").into());
-    assert!(printed.lines().any(|line| line.starts_with("heal ")), "{printed}");
+    let write = printed.lines().find(|line| line.starts_with("write ")).expect(&printed);
+    assert!(write.contains("2 of 2 survivors read it") && write.ends_with("n3 restarted empty and has it again"), "{write}");
+    assert!(printed.lines().all(|line| line.contains("s until ") && line.contains(" (limit ")), "{printed}");
     assert!(printed.lines().all(|line| ["ok", "LATE"].contains(&&*verdict(line))), "{printed}");
 }
 

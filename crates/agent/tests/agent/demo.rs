@@ -174,6 +174,7 @@ fn pause_partition_heal_and_loss_are_applied() {
     assert_eq!(demo.picture()["loss"], 7);
     let (status, scenes) = demo.request("GET", "/v1/scenes", "/v1/scenes", Value::Null);
     assert_eq!((status, &scenes[0]["step"], &scenes[0]["done"]), (200, &"start".into(), &true.into()));
+    assert_eq!((&demo.picture()["scenes"], demo.picture().get("caption")), (&scenes, None));
     assert_eq!(demo.request("POST", "/v1/leave?at=n3", "/v1/leave", Value::Null).0, 200);
     demo.until("left", |picture| picture["views"]["n1"]["n3"]["status"] == "left" && run_state(picture, "n3") == "stopped");
 }

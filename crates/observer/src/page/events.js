@@ -1,4 +1,4 @@
-// The list of recent events, and what became of the one that is shown.
+// The list of recent events, and the box that describes how the selected event spread.
 
 import { byId, h } from "./dom.js";
 import { GROWTH_MS } from "./tree.js";
@@ -7,20 +7,30 @@ import { clockTime, count, duration } from "./words.js";
 /** @import {Rumor} from "./types.js" */
 /** @import {World} from "./world.js" */
 
-/** Listed; older ones are in the history of the server. */
-const LISTED = 12;
-/** Played again, spreading takes so long to look at, whether it took a millisecond or a second. */
-const WATCHED_MS = 6_000;
-/** The fastest that counts as slow. */
-const SLOW = 1 / 4;
-/** What is shown before and after, as a share of the whole. */
-const MARGIN = 0.12;
+/** The maximum number of events in the list. */
+const MAX_LISTED = 12;
+/** How long the replay of an event's deliveries takes, unless that would exceed `MAX_REPLAY_SPEED`. */
+const REPLAY_MS = 6_000;
+const MAX_REPLAY_SPEED = 1 / 4;
+/** The time that is replayed before the first delivery, as a fraction of `REPLAY_MS`. Twice as much follows the last. */
+const REPLAY_MARGIN = 0.12;
 
-/** @typedef {{got: number, of: number, all: boolean, hops: number, sending: number, first: number, took: number}} Reach */
+/**
+ * How far an event has spread among the watched nodes.
+ * @typedef {object} Reach
+ * @property {number} got The number of nodes that have received it.
+ * @property {number} of The number of nodes that can receive it.
+ * @property {boolean} all Whether all running nodes are watched.
+ * @property {number} hops The highest hop count.
+ * @property {number} sending The number of nodes that still forward it.
+ * @property {number} first The time of the first delivery, in Unix milliseconds.
+ * @property {number} deliveryMs The time from the first delivery to the latest one.
+ * @property {number} forwardingMs The time from the first delivery to the latest time at which a node stopped forwarding it.
+ */
 
 export class Events {
   #world;
-  #shown = "";
+  #rendered = "";
   #list = h("ul", { class: "events" });
   #empty = h("p", { class: "soft" }, "None yet.");
   #caption = byId("caption");
@@ -33,117 +43,114 @@ export class Events {
 
   update() {
     const { moment, rumor } = this.#world;
-    const events = [...moment.events.values()].slice(-LISTED).reverse();
-    const rows = events.map((event) => ({ event, reach: this.#reach(event), chosen: event.id === rumor?.id }));
-    const shown = JSON.stringify([rows, this.#world.clock.live]);
-    if (shown === this.#shown) return;
-    this.#shown = shown;
+    const events = [...moment.events.values()].slice(-MAX_LISTED).reverse();
+    const rows = events.map((event) => ({ event, reach: this.#reach(event), selected: event.id === rumor?.id }));
+    const rendered = JSON.stringify([rows, this.#world.clock.live]);
+    if (rendered === this.#rendered) return;
+    this.#rendered = rendered;
     this.#empty.hidden = rows.length > 0;
-    const focused = document.activeElement?.getAttribute("data-event");
-    this.#list.replaceChildren(...rows.map(({ event, reach, chosen }) => this.#row(event, reach, chosen)));
-    const again = focused && this.#list.querySelector(`[data-event="${CSS.escape(focused)}"]`);
-    if (again instanceof HTMLElement) again.focus({ preventScroll: true });
-    this.#caption.replaceChildren(...(rumor ? captioned(rumor, this.#reach(rumor)) : []));
+    const focusedId = document.activeElement?.getAttribute("data-event");
+    this.#list.replaceChildren(...rows.map(({ event, reach, selected }) => this.#row(event, reach, selected)));
+    const focused = focusedId && this.#list.querySelector(`[data-event="${CSS.escape(focusedId)}"]`);
+    if (focused instanceof HTMLElement) focused.focus({ preventScroll: true });
+    this.#caption.replaceChildren(...(rumor ? eventBox(rumor, this.#reach(rumor)) : []));
   }
 
   /** @param {Rumor} event @returns {Reach} */
   #reach(event) {
     const infections = [...(this.#world.moment.infections.get(event.id)?.values() ?? [])];
     const last = infections.reduce((latest, { at_ms }) => Math.max(latest, at_ms), event.at_ms);
-    const first = infections.reduce((least, { at_ms }) => Math.min(least, at_ms), event.at_ms);
+    const first = infections.reduce((earliest, { at_ms }) => Math.min(earliest, at_ms), event.at_ms);
     return {
       got: infections.length,
       of: Math.max(infections.length, addressed(this.#world)),
       all: watchesAll(this.#world),
-      hops: infections.reduce((most, { hop }) => Math.max(most, hop), 0),
+      hops: infections.reduce((max, { hop }) => Math.max(max, hop), 0),
       sending: infections.filter(({ state }) => state === "infective").length,
       first,
-      took: last - first,
+      deliveryMs: last - first,
+      forwardingMs: infections.reduce((latest, { removed_ms }) => Math.max(latest, removed_ms ?? first), first) - first,
     };
   }
 
-  /** @param {Rumor} event @param {Reach} reach @param {boolean} chosen */
-  #row(event, reach, chosen) {
-    const name = h("span", { class: "name" }, event.name, event.payload ? h("span", { class: "payload" }, event.payload) : null);
-    const facts = h(
-      "span",
-      { class: "facts" },
-      [...(reach.all ? [`${reach.got} of ${reach.of}`, duration(reach.took)] : []), clockTime(event.at_ms)].join(" · "),
-    );
-    const choose = h(
+  /** @param {Rumor} event @param {Reach} reach @param {boolean} selected */
+  #row(event, reach, selected) {
+    const time = clockTime(event.at_ms);
+    const facts = reach.all
+      ? [`sent at ${time}`, `reached ${reach.got} of ${reach.of} in ${duration(reach.deliveryMs)}`]
+      : [`received at ${time}`];
+    const select = h(
       "button",
       {
         type: "button",
         class: "event",
         "data-event": event.id,
-        "aria-pressed": String(chosen),
+        "aria-pressed": String(selected),
         click: () => this.#world.chooseEvent(event.id),
       },
-      name,
-      facts,
+      h("span", { class: "name" }, event.name, payload(event)),
+      ...facts.map((fact) => h("span", { class: "facts" }, fact)),
     );
-    const slowly = h(
+    const replay = h(
       "button",
       {
         type: "button",
         class: "quiet",
         title: "Replay in slow motion",
         "aria-label": `Replay ${event.name} in slow motion`,
-        click: () => this.#watch(event, reach),
+        click: () => this.#replay(event, reach),
       },
       "↺ Replay",
     );
-    return h("li", { class: chosen ? "chosen" : null }, choose, chosen ? slowly : null);
+    return h("li", { class: selected ? "chosen" : null }, select, selected ? replay : null);
   }
 
   /** @param {Rumor} event @param {Reach} reach */
-  #watch(event, { first, took }) {
+  #replay(event, { first, deliveryMs }) {
     this.#world.chooseEvent(event.id);
-    const speed = Math.min(SLOW, Math.max(took, 0.1) / WATCHED_MS);
-    const margin = MARGIN * WATCHED_MS * speed;
-    this.#world.clock.look(first - margin, speed, first + took + GROWTH_MS * speed + 2 * margin);
+    const speed = Math.min(MAX_REPLAY_SPEED, Math.max(deliveryMs, 0.1) / REPLAY_MS);
+    const margin = REPLAY_MARGIN * REPLAY_MS * speed;
+    this.#world.clock.look(first - margin, speed, first + deliveryMs + GROWTH_MS * speed + 2 * margin);
     location.hash = "#cluster";
   }
 }
 
-/** @param {World} world */
+/** Returns the nodes that are neither stopped nor considered dead or left. @param {World} world */
 const running = (world) =>
   [...world.moment.nodes.values()].filter(
     ({ name, runs }) => runs !== "stopped" && !["dead", "left"].includes(world.seen(name).shown),
   );
 
 /**
- * Who can have an event and would be seen to: those that run and are watched.
+ * Returns the number of nodes whose deliveries the page can observe: those that are running and watched.
  * @param {World} world
  */
 export const addressed = (world) => running(world).filter(({ watched }) => watched).length;
 
 /**
- * Whether it is known of everybody who has an event. An agent knows it of itself alone.
+ * Returns whether all running nodes are watched, as in the demo. An agent watches only itself.
  * @param {World} world
  */
 export const watchesAll = (world) => running(world).every(({ watched }) => watched);
 
 /**
- * What is known of how an event spread.
+ * Describes how an event spread, in short phrases.
  * @param {Reach} reach
  */
-export function spread({ got, of, all, hops, took, sending }) {
+export function spread({ got, of, all, hops, deliveryMs, forwardingMs, sending }) {
   if (!all) return [`received after ${count(hops, "hop")}`, sending ? "still forwarding" : "no longer forwarding"];
   return [
-    `${got} of ${of} nodes`,
-    `${count(hops, "hop")} in ${duration(took)}`,
-    sending ? `${sending} still forwarding` : "forwarding has stopped",
+    `${got} of ${of} nodes in ${count(hops, "hop")}`,
+    `last delivery after ${duration(deliveryMs)}`,
+    sending ? `${sending} still forwarding` : `forwarding ended after ${duration(forwardingMs)}`,
   ];
 }
 
-/** @param {Rumor} rumor @param {Reach} reach */
-function captioned(rumor, reach) {
-  const says = h("strong", {}, rumor.name, rumor.payload ? h("span", { class: "payload" }, rumor.payload) : null);
-  const facts = spread(reach);
-  return [
-    h("p", {}, says),
-    h("p", { class: "facts" }, `from ${rumor.from}`),
-    ...facts.map((fact) => h("p", { class: "facts" }, fact)),
-  ];
+/** @param {Rumor} event */
+const payload = (event) => (event.payload ? h("span", { class: "payload" }, event.payload) : null);
+
+/** Returns the lines of the event box. @param {Rumor} event @param {Reach} reach */
+function eventBox(event, reach) {
+  const facts = [`from ${event.from}`, ...spread(reach)];
+  return [h("p", {}, h("strong", {}, event.name, payload(event))), ...facts.map((fact) => h("p", { class: "facts" }, fact))];
 }

@@ -29,6 +29,7 @@ const KINDS = [
   "kept",
   "runs",
   "loss",
+  "caption",
   "scene",
 ];
 

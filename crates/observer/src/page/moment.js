@@ -149,7 +149,7 @@ export class Moment {
   #remove({ at, at_ms, id, state }) {
     const known = id === undefined ? undefined : this.infections.get(id);
     const infection = at === undefined ? undefined : known?.get(at);
-    if (!id || !known || !infection || state !== "removed") return;
+    if (!id || !known || infection?.state !== "infective" || state !== "removed") return;
     this.infections.set(id, new Map(known).set(infection.node, { ...infection, state: "removed", removed_ms: at_ms }));
   }
 

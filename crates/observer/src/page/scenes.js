@@ -1,59 +1,105 @@
-// The demo's scenes, as a strip: what was claimed, what was seen, and the bound that it kept.
+// The demo's scenes: a button for each, and the caption, timing and result of the current or selected one.
 
-import { byId, h, set } from "./dom.js";
-import { duration } from "./words.js";
+import { byId, h, say, set } from "./dom.js";
 
-/** @import {Scene} from "./types.js" */
+/** @import {Caption, Scene} from "./types.js" */
 /** @import {World} from "./world.js" */
+
+/** The symbol and the word for each state of a scene, by CSS class. */
+const STATES = { kept: ["✓", "passed"], missed: ["✗", "did not pass"], running: ["▶", "running"] };
 
 export class Scenes {
   #world;
-  #strip = byId("scenes");
-  #shown = "";
-  #asked = false;
+  #section = byId("scenes");
+  #list = h("ol");
+  #caption = h("div", { class: "scene-caption", "aria-live": "polite" });
+  /** @type {string | null} The scene that the user selected. Without one, the caption follows the demo. */
+  #selected = null;
+  #rendered = "";
 
   /** @param {World} world */
   constructor(world) {
     this.#world = world;
+    this.#section.append(this.#list, this.#caption);
   }
 
   update() {
-    if (!this.#world.demo) return;
-    if (!this.#asked) this.#ask();
-    const scenes = [...this.#world.scenes.values()];
-    const shown = JSON.stringify(scenes);
-    if (shown === this.#shown) return;
-    this.#shown = shown;
-    this.#strip.hidden = scenes.length === 0;
-    this.#strip.replaceChildren(...scenes.map(card));
-    this.#strip.scrollLeft = this.#strip.scrollWidth;
+    const { demo, caption: current, scenes: results } = this.#world;
+    this.#section.hidden = !demo;
+    if (!demo) return;
+    /** @type {(Caption | Scene)[]} */
+    const scenes = [...results.values(), ...(current && !results.has(current.step) ? [current] : [])];
+    const shown = scenes.find(({ step }) => step === this.#selected) ?? scenes.find(({ step }) => step === current?.step);
+    // The buttons are updated in place, so that they keep the keyboard focus.
+    scenes.forEach((scene, i) => updateButton(this.#button(i), scene, scene === shown));
+    while (this.#list.children.length > scenes.length) this.#list.lastElementChild?.remove();
+    const rendered = JSON.stringify(shown ? [shown.step, stateOf(shown), timing(shown)] : null);
+    if (rendered === this.#rendered) return;
+    this.#rendered = rendered;
+    set(this.#caption, "data-scene", shown?.step);
+    this.#caption.replaceChildren(...(shown ? describe(shown) : instructions()));
+    // On a narrow screen the buttons scroll sideways.
+    if (this.#selected === null) this.#list.scrollLeft = this.#list.scrollWidth;
   }
 
-  /** Those that were over before we came. */
-  async #ask() {
-    this.#asked = true;
-    const answer = await fetch("/v1/scenes").catch(() => null);
-    if (!answer?.ok) return;
-    const before = /** @type {Scene[]} */ (await answer.json());
-    before.filter((scene) => !this.#world.scenes.has(scene.step)).forEach((scene) => this.#world.onScene(scene));
+  /** Returns the button at this position, and creates it if necessary. @param {number} index */
+  #button(index) {
+    const existing = this.#list.children[index]?.firstElementChild;
+    if (existing) return existing;
+    const button = h("button", { type: "button" }, h("span", { class: "verdict" }), " ", h("span"));
+    button.addEventListener("click", () => this.#toggle(button.getAttribute("data-scene")));
+    this.#list.append(h("li", {}, button));
+    return button;
+  }
+
+  /** Selects a scene. Selecting it again, or selecting the current scene, follows the demo. @param {string | null} step */
+  #toggle(step) {
+    this.#selected = step === this.#selected || step === this.#world.caption?.step ? null : step;
+    this.#world.revision += 1;
   }
 }
 
-/** @param {Scene} scene */
-function card({ step, claim, seen, bound, ok, ms }) {
-  const verdict = `${duration(ms)} of ${duration(bound)}`;
-  const card = h(
-    "button",
-    { type: "button", class: ok ? "scene kept" : "scene missed", "aria-expanded": "false", click: () => open(card) },
-    h("strong", {}, step),
-    h("span", { class: "verdict" }, `${ok ? "✓" : "✗ missed:"} ${verdict}`),
-    h("span", { class: "claim" }, claim),
-    h("span", { class: "seen" }, seen),
-  );
-  return h("li", {}, card);
+/** @param {Caption | Scene} scene */
+const stateOf = (scene) => ("ok" in scene ? (scene.ok ? "kept" : "missed") : "running");
+
+/** @param {Element} button @param {Caption | Scene} scene @param {boolean} isShown */
+function updateButton(button, scene, isShown) {
+  const [symbol, word] = STATES[stateOf(scene)];
+  set(button, "class", `scene ${stateOf(scene)}`);
+  set(button, "data-scene", scene.step);
+  set(button, "aria-label", `${scene.step}, ${word}`);
+  set(button, "aria-pressed", String(isShown));
+  say(button.children[0], symbol);
+  say(button.children[1], scene.step);
 }
 
-/** Long claims are read in full. @param {HTMLElement} card */
-function open(card) {
-  set(card, "aria-expanded", String(card.getAttribute("aria-expanded") !== "true"));
+/**
+ * Returns the words that precede a scene's goal: its duration, once it has one.
+ * @param {Caption | Scene} scene
+ */
+function timing(scene) {
+  if (!("ms" in scene)) return "Waiting";
+  const time = `${scene.ms.toLocaleString("en")} ms`;
+  if (!scene.done) return `Failed: ${time} spent waiting`;
+  return scene.ok ? time : `Late: ${time}`;
+}
+
+/** @param {Caption | Scene} scene */
+function describe(scene) {
+  const verdict = h("span", { class: `verdict ${stateOf(scene)}` }, timing(scene));
+  const limit = h("span", { class: "limit" }, `(limit ${scene.bound / 1_000} s)`);
+  return [
+    h("p", { class: "claim" }, scene.claim),
+    h("p", { class: "timing" }, verdict, ` until ${scene.goal} `, limit),
+    h("p", { class: "seen" }, "seen" in scene ? scene.seen : ""),
+  ];
+}
+
+/** Returns the caption for the interactive mode, which follows the scenes. */
+function instructions() {
+  return [
+    h("p", { class: "claim" }, "The cluster is now under your control"),
+    h("p", {}, "Select a node to kill, pause or partition it, or use the controls to send an event."),
+    h("p", { class: "seen" }, "Select a scene above to see its result."),
+  ];
 }

@@ -16,7 +16,8 @@
 /** @typedef {{at: string, from: string, to: string, bytes: number, messages: string[], at_ms: number}} Packet */
 /** @typedef {{packets: number, bytes: number, sampled: number, at_ms: number}} Traffic */
 /** @typedef {{at: string, with: string, syn: string[], ack: string[], ack2: string[], bytes: number[], at_ms: number}} Exchange */
-/** @typedef {{step: string, claim: string, seen: string, bound: number, ok: boolean, ms: number}} Scene `bound` and `ms` in milliseconds. */
+/** @typedef {{step: string, claim: string, goal: string, bound: number}} Caption A demo scene. `bound` is in milliseconds. */
+/** @typedef {Caption & {seen: string, done: boolean, ok: boolean, ms: number}} Scene The result of a demo scene. */
 
 /** @typedef {{own: number | null, average: number | null}} Has A node's number, and the average that it knows. */
 /** @typedef {{number: string, group: string, nodes: Record<string, Has>}} Kept An average that somebody wants to know, and whose. */
@@ -36,6 +37,8 @@
  * @property {Record<string, Record<string, {status: Status, incarnation: number, since_ms: number, by: string[] | null, phi: number | null}>>} views
  * @property {Rumor[]} events
  * @property {Record<string, Infection[]>} infections
+ * @property {Caption} [caption]
+ * @property {Scene[]} [scenes]
  */
 
 /** @typedef {{name: string, status: Status, addresses: string[], tags: Record<string, string>, incarnation: number, since_ms: number}} Member */

@@ -7,7 +7,7 @@ import { Moment } from "./moment.js";
 
 /** @import {Seen} from "./consensus.js" */
 /** @import {Connection} from "./feed.js" */
-/** @import {Exchange, Item, Packet, Picture, Rumor, Scene, Traffic} from "./types.js" */
+/** @import {Caption, Exchange, Item, Packet, Picture, Rumor, Scene, Traffic} from "./types.js" */
 
 export class World {
   clock = new Clock();
@@ -32,7 +32,9 @@ export class World {
   picked = new Set();
   /** @type {Exchange | null} The latest. */
   exchange = null;
-  /** @type {Map<string, Scene>} */
+  /** @type {Caption | null} The demo's current scene, or null once the scenes have ended. */
+  caption = null;
+  /** @type {Map<string, Scene>} The results of the demo's scenes, by name. */
   scenes = new Map();
   #live = new Moment();
   /** The last entry of the journal that the last picture is sure to have. */
@@ -100,6 +102,8 @@ export class World {
   onPicture(picture) {
     Object.assign(this, { known: true, demo: picture.demo, ring: picture.ring, me: picture.me, roundMs: picture.round_ms });
     this.clock.set(picture.now_ms);
+    this.caption = picture.caption ?? null;
+    this.scenes = new Map(picture.scenes?.map((scene) => [scene.step, scene]));
     const { kept } = this.#live;
     this.#live = Moment.of(picture);
     // The stream tells it again in a moment.
@@ -128,6 +132,7 @@ export class World {
       this.#live.apply(item);
       this.history.add(this.#live, item);
     } else if (!isAfter(item.entry, this.#pictured)) return;
+    else if (item.kind === "caption") this.caption = "step" in item ? /** @type {Caption} */ (other) : null;
     else if (item.kind === "scene") this.onScene(/** @type {Scene} */ (other));
     else {
       this.#live.apply(item);

@@ -2,7 +2,12 @@ use super::super::cluster::LOAD;
 use super::{Outcome, Result, Stage, scene};
 use bruit::Node;
 
-scene!("average", 5 s, "each node publishes its load, and every node learns the cluster average", play);
+scene!(
+    "average", 5 s,
+    "each node publishes its load, and every node learns the cluster average",
+    until "every node has the new average",
+    play
+);
 
 async fn play(stage: &mut Stage) -> Result<Outcome> {
     let loads = stage.cluster.change_loads().await?;
@@ -18,6 +23,7 @@ async fn play(stage: &mut Stage) -> Result<Outcome> {
         stage.show(vec![seen.clone()]);
         if known == nodes.len() || !stage.has_time_left() {
             stage.done();
+            stage.show(Vec::new());
             return Ok(Outcome::new(known == nodes.len(), seen));
         }
         tokio::time::sleep(super::super::stage::POLL_INTERVAL).await;

@@ -1,10 +1,16 @@
 use super::super::faults::Direction;
 use super::{Outcome, Result, Stage, scene};
+use crate::demo::stage::POLL_INTERVAL;
 use bruit::PeerId;
 use std::time::Duration;
 use tokio::time::sleep;
 
-scene!("cut", 15 s, "in a partition, each half keeps running and declares the other dead; both write the same key", play);
+scene!(
+    "cut", 15 s,
+    "in a partition, each half keeps running and declares the other dead; then both write the same key",
+    until "each half has declared the other dead and has its own write",
+    play
+);
 
 /// The shared key that both sides write.
 pub(super) const KEY: (&str, &str) = ("bucket", "photos");
@@ -17,9 +23,6 @@ async fn play(stage: &mut Stage) -> Result<Outcome> {
     let n = stage.cluster.slots.len();
     let half = n / 2;
     stage.cluster.cut((half..n).collect(), Direction::Both).await?;
-    stage.cluster.node(0)?.state().set_in(KEY.0, KEY.1, VALUES[0]).await?;
-    sleep(WRITE_GAP).await;
-    stage.cluster.node(n - 1)?.state().set_in(KEY.0, KEY.1, VALUES[1]).await?;
     let ids: Vec<PeerId> = stage.cluster.slots.iter().map(|slot| PeerId::named(&slot.name)).collect();
     let mut outcome = stage
         .until(|stage, views| {
@@ -33,13 +36,22 @@ async fn play(stage: &mut Stage) -> Result<Outcome> {
             let all = half * (n - half);
             let of = |i: usize| format!("{} to {}", stage.name(i), stage.name(if i == 0 { half - 1 } else { n - 1 }));
             stage.show(vec![
-                format!("{}: {left} of {all} remote entries are dead; {} is {}", of(0), KEY.1, VALUES[0]),
-                format!("{}: {right} of {all} remote entries are dead; {} is {}", of(half), KEY.1, VALUES[1]),
+                format!("{}: {left} of {all} remote entries are dead", of(0)),
+                format!("{}: {right} of {all} remote entries are dead", of(half)),
             ]);
             (left == all && right == all, format!("{left} of {all} remote entries are dead on one side, {right} on the other"))
         })
         .await;
-    let values = stage.values(KEY).await;
+    // The broadcast tree now spans only the writer's half. An earlier write would reach some nodes only through anti-entropy.
+    stage.cluster.node(0)?.state().set_in(KEY.0, KEY.1, VALUES[0]).await?;
+    sleep(WRITE_GAP).await;
+    stage.cluster.node(n - 1)?.state().set_in(KEY.0, KEY.1, VALUES[1]).await?;
+    let mut values = stage.values(KEY).await;
+    while values != VALUES && stage.has_time_left() {
+        sleep(POLL_INTERVAL).await;
+        values = stage.values(KEY).await;
+    }
+    stage.done();
     outcome.done &= values == VALUES;
     outcome.seen = format!("{}; {}/{} is {}", outcome.seen, KEY.0, KEY.1, values.join(" and "));
     Ok(outcome)

@@ -2,21 +2,28 @@ use super::{Outcome, Result, Stage, scene};
 use bruit::PeerId;
 use std::collections::BTreeMap;
 
-scene!("exchange", 2 s, "SYN carries digests, ACK returns newer state and requests, ACK2 delivers the requested state", play);
+scene!(
+    "exchange", 2 s,
+    "SYN carries digests, ACK returns newer state and requests, ACK2 delivers the requested state",
+    until "n1 has completed an exchange",
+    play
+);
 
 /// The number of message entries that fit on a terminal line.
 const MAX_ENTRIES: usize = 4;
 
 async fn play(stage: &mut Stage) -> Result<Outcome> {
     let node = stage.cluster.node(0)?.clone();
+    let earlier = node.state().trace().await?;
     node.state().set("load", "0.7").await?;
     let names: BTreeMap<PeerId, String> =
         stage.cluster.slots.iter().map(|slot| (PeerId::named(&slot.name), slot.name.clone())).collect();
     let name = |id| names.get(&id).cloned().unwrap_or_else(|| format!("{id:?}"));
     let (mut completed, mut lines) = (None, Vec::new());
     while completed.is_none() && stage.has_time_left() {
-        completed = node.state().trace().await?.filter(|seen| !seen.ack.is_empty() && !seen.ack2.is_empty());
         tokio::time::sleep(super::super::stage::POLL_INTERVAL).await;
+        let latest = node.state().trace().await?;
+        completed = latest.filter(|seen| Some(seen) != earlier.as_ref() && !seen.ack.is_empty() && !seen.ack2.is_empty());
     }
     let Some(exchange) = completed else { return Ok(Outcome::new(false, "no exchange completed all three steps")) };
     let (cards, sizes) = (exchange.items(&name), exchange.sizes());

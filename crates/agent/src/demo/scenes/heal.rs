@@ -1,7 +1,12 @@
 use super::cut::{KEY, VALUES};
 use super::{Outcome, Result, Stage, scene};
 
-scene!("heal", 10 s, "the partition heals: all nodes are alive again, and the last write wins everywhere", play);
+scene!(
+    "heal", 10 s,
+    "the partition heals: all nodes are alive again, and the last write wins everywhere",
+    until "every node is alive in every view and has the last write",
+    play
+);
 
 async fn play(stage: &mut Stage) -> Result<Outcome> {
     stage.cluster.heal().await?;

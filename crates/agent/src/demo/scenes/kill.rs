@@ -1,7 +1,14 @@
 use super::{Outcome, Result, Stage, scene, victim};
+use crate::demo::text::duration;
 use bruit::{PeerId, Status};
+use std::time::Duration;
 
-scene!("kill", 12 s, "a killed node is suspected by several peers and declared dead; its phi also rises above 8", play);
+scene!(
+    "kill", 12 s,
+    "a killed node is suspected by several peers and declared dead; its phi also rises above 8",
+    until "the node is dead in every view and its phi has reached 8",
+    play
+);
 
 /// The phi above which a node counts as failed. This is Cassandra's default.
 const PHI_THRESHOLD: f64 = 8.0;
@@ -35,9 +42,9 @@ async fn play(stage: &mut Stage) -> Result<Outcome> {
                 format!("phi {phi:.1} of {PHI_THRESHOLD}  {}", "▉".repeat((phi * 2.0) as usize)),
             ]);
             let after =
-                |at: Option<std::time::Duration>| at.map_or("not yet".into(), |at| format!("after {:.1} s", at.as_secs_f64()));
+                |at: Option<Duration>| at.map_or("not yet".into(), |at| format!("after {}", duration(at.as_millis() as f64)));
             let summary = format!(
-                "{name} is {seen}: {}, first suspected by {first}, {accusers} accusers; phi 8 {}",
+                "{name} is {seen} {}, first suspected by {first}, {accusers} accusers; phi reached 8 {}",
                 after(dead_after),
                 after(phi_after)
             );

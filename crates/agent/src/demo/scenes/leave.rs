@@ -1,6 +1,11 @@
 use super::{Outcome, Result, Stage, leaver, scene};
 
-scene!("leave", 2 s, "a node that leaves gracefully is marked as left and never suspected", play);
+scene!(
+    "leave", 2 s,
+    "a node that leaves gracefully is marked as left and never suspected",
+    until "every view has the node as left",
+    play
+);
 
 async fn play(stage: &mut Stage) -> Result<Outcome> {
     let leaver = leaver(stage);

@@ -1,6 +1,11 @@
 use super::{Outcome, Result, Stage, paused_node, scene};
 
-scene!("pause", 12 s, "a paused node is indistinguishable from a crashed one, and is declared dead", play);
+scene!(
+    "pause", 12 s,
+    "a paused node is indistinguishable from a crashed one, and is declared dead",
+    until "the node is dead in every view",
+    play
+);
 
 async fn play(stage: &mut Stage) -> Result<Outcome> {
     let paused_node = paused_node(stage);

@@ -1,7 +1,12 @@
 use super::{Outcome, Result, Stage, scene};
 use crate::demo::neighbours::Neighbours;
 
-scene!("refill", 10 s, "the killed nodes restart and rejoin through three other nodes", play);
+scene!(
+    "refill", 10 s,
+    "the killed nodes restart and rejoin through three other nodes",
+    until "the overlay connects all nodes",
+    play
+);
 
 async fn play(stage: &mut Stage) -> Result<Outcome> {
     let stopped: Vec<usize> = (0..stage.cluster.slots.len()).filter(|i| stage.cluster.node(*i).is_err()).collect();

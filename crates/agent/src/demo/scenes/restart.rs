@@ -1,7 +1,12 @@
 use super::{Outcome, Result, Stage, scene, victim};
 use bruit::PeerId;
 
-scene!("restart", 4 s, "the node restarts and is alive again everywhere, with a higher generation", play);
+scene!(
+    "restart", 4 s,
+    "the node restarts and is alive again everywhere, with a higher generation",
+    until "every node has the new generation",
+    play
+);
 
 async fn play(stage: &mut Stage) -> Result<Outcome> {
     let victim = victim(stage);

@@ -3,7 +3,12 @@ use bruit::PeerId;
 use std::time::Duration;
 use tokio::time::sleep;
 
-scene!("resume", 5 s, "the node resumes and refutes its death, without suspecting others because of its own pause", play);
+scene!(
+    "resume", 5 s,
+    "the node resumes and refutes its death, without suspecting others because of its own pause",
+    until "every node is alive in every view",
+    play
+);
 
 /// Three protocol periods of the failure detector.
 const OBSERVATION_TIME: Duration = Duration::from_secs(3);

@@ -1,6 +1,11 @@
 use super::{Outcome, Result, Stage, scene};
 
-scene!("stop", 2 s, "all nodes stop", play);
+scene!(
+    "stop", 2 s,
+    "all nodes stop",
+    until "every socket is closed",
+    play
+);
 
 async fn play(stage: &mut Stage) -> Result<Outcome> {
     for i in 0..stage.cluster.slots.len() {

@@ -49,8 +49,8 @@ export async function open({ fullFrameRate = false } = {}) {
     args: ARGS,
   });
   /** Opens a page in a new browser context. Its `faults` property collects console errors and uncaught exceptions. */
-  async function visit(address, { viewport = SCREEN, colorScheme = "light", prepare = async () => {} } = {}) {
-    const context = await browser.newContext({ viewport, colorScheme, deviceScaleFactor: viewport === PHONE ? 2 : 1 });
+  async function visit(address, { viewport = SCREEN, colorScheme = "light", scale = 1, prepare = async () => {} } = {}) {
+    const context = await browser.newContext({ viewport, colorScheme, deviceScaleFactor: viewport === PHONE ? 2 : scale });
     context.setDefaultTimeout(TIMEOUT_MS);
     if (!fullFrameRate) await context.addInitScript(limitFrameRate, FRAME_INTERVAL_MS);
     const page = await context.newPage();

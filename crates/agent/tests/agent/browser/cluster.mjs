@@ -1,12 +1,9 @@
 // The cluster view reflects the state of the demo cluster.
 
 import assert from "node:assert/strict";
-import { copyFileSync, statSync } from "node:fs";
-import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { demo } from "./bruit.mjs";
-import { FOLDER, nodes, open, PHONE, assertNoErrors, shot, until } from "./browser.mjs";
-
+import { nodes, open, PHONE, assertNoErrors, shot, until } from "./browser.mjs";
 
 let running, browser, page;
 before(async () => {
@@ -67,7 +64,7 @@ test("a node killed from the page becomes suspect, then dead in all views", asyn
   await closed();
 });
 
-test("the README screenshot is captured and within its size limit", async () => {
+test("the tree is also shown in the dark theme and on a phone", async () => {
   await shot(page, "cluster-light");
   const dark = await browser.visit(running.page, { colorScheme: "dark" });
   const phone = await browser.visit(running.page, { viewport: PHONE });
@@ -83,8 +80,6 @@ test("the README screenshot is captured and within its size limit", async () => 
   }
   const width = await page.evaluate(() => document.documentElement.scrollWidth - innerWidth);
   assert.ok(width <= 0, `${width} pixels too wide`);
-  if (process.env.UPDATE_PAGE) copyFileSync(join(FOLDER, "cluster-light.png"), join(process.env.PICTURES, "page.png"));
-  assert.ok(statSync(join(FOLDER, "cluster-light.png")).size <= 300_000);
 });
 
 test("the node panel shows the view, timers and packets", async () => {

@@ -13,12 +13,13 @@ const world = (...watched) => {
 test("an agent reports only its own reception", () => {
   const agent = world("n1");
   assert.deepEqual([addressed(agent), watchesAll(agent)], [1, false]);
-  const phrases = spread({ got: 1, of: 1, all: false, hops: 2, took: 0, sending: 1 });
+  const phrases = spread({ got: 1, of: 1, all: false, hops: 2, deliveryMs: 0, forwardingMs: 0, sending: 1 });
   assert.deepEqual(phrases, ["received after 2 hops", "still forwarding"]);
 });
 
 test("the demo reports coverage of all nodes", () => {
   const demo = world("n1", "n2", "n3", "n4");
   assert.deepEqual([addressed(demo), watchesAll(demo)], [4, true]);
-  assert.equal(spread({ got: 3, of: 4, all: true, hops: 2, took: 1, sending: 0 })[0], "3 of 4 nodes");
+  const phrases = spread({ got: 3, of: 4, all: true, hops: 2, deliveryMs: 4.1, forwardingMs: 175, sending: 0 });
+  assert.deepEqual(phrases, ["3 of 4 nodes in 2 hops", "last delivery after 4.1 ms", "forwarding ended after 175 ms"]);
 });
