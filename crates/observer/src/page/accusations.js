@@ -1,4 +1,4 @@
-// Who accuses whom, and how suspicious silence makes each: two tables, accuser by accused.
+// The suspicions view: two tables, of member status and of phi, with a row for each observer and a column for each member.
 
 import { accused } from "./consensus.js";
 import { byId, h, say, set } from "./dom.js";
@@ -7,24 +7,24 @@ import { alike, duration } from "./words.js";
 /** @import {Feed} from "./feed.js" */
 /** @import {World} from "./world.js" */
 
-/** Larger clusters show only the nodes that are in it. */
-const MOST = 40;
-/** Phi is told by the picture alone: it is asked again so often while it is looked at. */
-const ASK_MS = 1_000;
-/** At this threshold Cassandra convicts. */
-const CONVICTS = 8;
+/** The maximum number of rows and columns. A larger cluster shows only the nodes that are involved in a suspicion. */
+const MAX_NODES = 40;
+/** The stream does not carry phi, so the snapshot is fetched at this interval while the view is shown. */
+const REFRESH_MS = 1_000;
+/** The phi at which a node counts as failed. This is Cassandra's default. */
+const PHI_THRESHOLD = 8;
 
-const SIGNS = { alive: "", suspect: "▲", dead: "✕", left: "○", unknown: "·" };
+const SYMBOLS = { alive: "", suspect: "▲", dead: "✕", left: "○", unknown: "·" };
 
 export class Accusations {
   #world;
   #feed;
-  #cases = h("ul", { class: "cases" });
+  #suspicions = h("ul", { class: "cases" });
   #note = h("p", { class: "soft" });
-  #whom = grid("Member status by observer");
+  #statuses = grid("Member status by observer");
   #phi = grid("Phi");
-  #shape = "";
-  #asked = 0;
+  #layoutKey = "";
+  #refreshedAt = 0;
 
   /** @param {World} world @param {Feed} feed */
   constructor(world, feed) {
@@ -38,16 +38,17 @@ export class Accusations {
     const phi = h(
       "p",
       { class: "soft" },
-      `Phi rises with the time since the last heartbeat, relative to past intervals. At ${CONVICTS}, the accrual failure detector marks the node unreachable.`,
+      "Phi rises with the time since the last heartbeat, relative to past intervals. " +
+        `At ${PHI_THRESHOLD}, the accrual failure detector marks the node unreachable.`,
     );
     byId("view-accusations").append(
       h("div", { class: "head" }, h("h2", {}, "Suspicions")),
-      this.#cases,
+      this.#suspicions,
       this.#note,
       h(
         "div",
         { class: "grids" },
-        h("div", {}, h("h3", {}, "Member status by observer"), key, this.#whom.scroll),
+        h("div", {}, h("h3", {}, "Member status by observer"), key, this.#statuses.scroll),
         h("div", {}, h("h3", {}, "Phi"), phi, this.#phi.scroll),
       ),
     );
@@ -56,54 +57,54 @@ export class Accusations {
   update() {
     const { moment, names } = this.#world;
     const rows = names.filter((name) => moment.views.has(name));
-    const troubled = names.filter((name) => this.#world.seen(name).shown !== "alive" || this.#world.seen(name).by.suspect > 0);
-    const few = names.length <= MOST;
-    const columns = few ? names : troubled.slice(0, MOST);
-    const accusers = few
+    const affected = names.filter((name) => this.#world.seen(name).shown !== "alive" || this.#world.seen(name).by.suspect > 0);
+    const showsAll = names.length <= MAX_NODES;
+    const columns = showsAll ? names : affected.slice(0, MAX_NODES);
+    const accusers = showsAll
       ? rows
-      : rows.filter((name) => troubled.some((whom) => this.#world.seen(whom).accusers.includes(name))).slice(0, MOST);
-    say(this.#note, few ? "" : `Of ${names.length} nodes, only those involved in a suspicion are shown.`);
-    this.#note.hidden = few;
+      : rows.filter((name) => affected.some((member) => this.#world.seen(member).accusers.includes(name))).slice(0, MAX_NODES);
+    say(this.#note, showsAll ? "" : `Of ${names.length} nodes, only those involved in a suspicion are shown.`);
+    this.#note.hidden = showsAll;
     const shape = `${accusers.join()} ${columns.join()}`;
-    if (shape !== this.#shape) [this.#whom, this.#phi].forEach((grid) => grid.shape(accusers, columns));
-    this.#shape = shape;
-    for (const observer of accusers) for (const target of columns) this.#cell(observer, target);
-    this.#list(troubled);
+    if (shape !== this.#layoutKey) [this.#statuses, this.#phi].forEach((grid) => grid.shape(accusers, columns));
+    this.#layoutKey = shape;
+    for (const observer of accusers) for (const target of columns) this.#updateCell(observer, target);
+    this.#updateList(affected);
   }
 
   frame() {
-    if (!this.#world.clock.live || performance.now() - this.#asked < ASK_MS) return;
-    this.#asked = performance.now();
+    if (!this.#world.clock.live || performance.now() - this.#refreshedAt < REFRESH_MS) return;
+    this.#refreshedAt = performance.now();
     if (this.#world.connection === "live") this.#feed.refresh();
   }
 
   /** @param {string} observer @param {string} target */
-  #cell(observer, target) {
-    const [whom, phi] = [this.#whom.cell(observer, target), this.#phi.cell(observer, target)];
-    if (!whom || !phi || observer === target) return;
-    const opinion = this.#world.moment.views.get(observer)?.get(target);
-    const status = opinion?.status ?? "unknown";
-    const accuser = opinion !== undefined && accused(opinion).includes(observer);
-    say(whom, SIGNS[status]);
-    set(whom, "class", `${status}${accuser ? " accuser" : ""}`);
-    set(whom, "title", `${observer}: ${target} is ${status}`);
-    const value = opinion?.phi ?? null;
+  #updateCell(observer, target) {
+    const [member, phi] = [this.#statuses.cell(observer, target), this.#phi.cell(observer, target)];
+    if (!member || !phi || observer === target) return;
+    const entry = this.#world.moment.views.get(observer)?.get(target);
+    const status = entry?.status ?? "unknown";
+    const accuser = entry !== undefined && accused(entry).includes(observer);
+    say(member, SYMBOLS[status]);
+    set(member, "class", `${status}${accuser ? " accuser" : ""}`);
+    set(member, "title", `${observer}: ${target} is ${status}`);
+    const value = entry?.phi ?? null;
     say(phi, value === null ? "" : value >= 9.95 ? "9+" : value.toFixed(1).replace(/^0/, ""));
-    const step = value === null ? "" : `phi-${Math.min(4, Math.floor((value / CONVICTS) * 4))}`;
+    const step = value === null ? "" : `phi-${Math.min(4, Math.floor((value / PHI_THRESHOLD) * 4))}`;
     set(phi, "class", step);
     set(phi, "title", value === null ? null : `${observer}: phi of ${target} is ${value.toFixed(2)}`);
   }
 
-  /** @param {string[]} troubled */
-  #list(troubled) {
-    const lines = troubled.map((name) => {
+  /** @param {string[]} affected */
+  #updateList(affected) {
+    const lines = affected.map((name) => {
       const { shown, by, of, since, accusers } = this.#world.seen(name);
-      const who = accusers.length > 0 ? `, suspected by ${accusers.join(", ")}` : "";
-      return `${name} is ${shown} in ${by[shown]} of ${of} views, for ${duration(this.#world.clock.shown - since)}${who}`;
+      const suspectedBy = accusers.length > 0 ? `, suspected by ${accusers.join(", ")}` : "";
+      return `${name} is ${shown} in ${by[shown]} of ${of} views, for ${duration(this.#world.clock.shown - since)}${suspectedBy}`;
     });
     if (lines.length === 0) lines.push("No node is suspected.");
-    lines.forEach((line, i) => say(this.#cases.children[i] ?? this.#cases.appendChild(h("li", {})), line));
-    while (this.#cases.children.length > lines.length) this.#cases.lastElementChild?.remove();
+    lines.forEach((line, i) => say(this.#suspicions.children[i] ?? this.#suspicions.appendChild(h("li", {})), line));
+    while (this.#suspicions.children.length > lines.length) this.#suspicions.lastElementChild?.remove();
   }
 }
 
@@ -118,20 +119,20 @@ function grid(label) {
   /** @param {string[]} rows @param {string[]} columns */
   function shape(rows, columns) {
     cells.clear();
-    const cut = alike(columns);
+    const prefixLength = alike(columns);
     const names = h(
       "tr",
       {},
       h("td", { class: "self" }),
-      ...columns.map((name) => h("th", { scope: "col" }, h("span", { title: name }, name.slice(cut)))),
+      ...columns.map((name) => h("th", { scope: "col" }, h("span", { title: name }, name.slice(prefixLength)))),
     );
     const body = rows.map((row) => {
       const line = columns.map((column) => {
-        const made = h("td", { class: row === column ? "self" : null });
-        cells.set(key(row, column), made);
-        return made;
+        const element = h("td", { class: row === column ? "self" : null });
+        cells.set(key(row, column), element);
+        return element;
       });
-      return h("tr", {}, h("th", { scope: "row", title: row }, row.slice(cut)), ...line);
+      return h("tr", {}, h("th", { scope: "row", title: row }, row.slice(prefixLength)), ...line);
     });
     table.replaceChildren(h("thead", {}, names), h("tbody", {}, ...body));
   }

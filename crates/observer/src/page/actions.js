@@ -1,4 +1,4 @@
-// What can be done to one node of the demo, each with the command that does the same to a real agent.
+// The fault injection buttons for one node of the demo, each with the equivalent command for a real agent.
 
 import { ask } from "./ask.js";
 import * as commands from "./commands.js";
@@ -10,32 +10,32 @@ import { h, say } from "./dom.js";
 /**
  * @param {Node} node
  * @param {World} world
- * @param {() => void} acted Told that it may not be there for a moment.
+ * @param {() => void} onAction Called before an action, which may make the node unavailable.
  * @returns {HTMLElement[]}
  */
-export function actions(node, world, acted) {
+export function actions(node, world, onAction) {
   const code = h("code", { class: "command", tabindex: 0, "aria-label": "Equivalent command" });
   const problem = h("p", { class: "problem", role: "alert", hidden: true });
-  const act = async (/** @type {string} */ path, /** @type {unknown} */ body) => {
+  const perform = async (/** @type {string} */ path, /** @type {unknown} */ body) => {
     world.clock.goLive();
-    acted();
-    const wrong = await ask("POST", `/v1/demo/${path}`, body);
-    problem.hidden = wrong === "";
-    say(problem, wrong);
+    onAction();
+    const error = await ask("POST", `/v1/demo/${path}`, body);
+    problem.hidden = error === "";
+    say(problem, error);
   };
-  const one = { node: node.name };
-  const through = [...world.moment.nodes.values()].find((other) => other.name !== node.name)?.address ?? "";
-  /** @type {[label: string, fits: boolean, command: string, act: () => void][]} */
+  const target = { node: node.name };
+  const seed = [...world.moment.nodes.values()].find((other) => other.name !== node.name)?.address ?? "";
+  /** @type {[label: string, applies: boolean, command: string, perform: () => void][]} */
   const all = [
-    ["Kill", node.runs !== "stopped", commands.signal("KILL", node.name), () => act("kill", one)],
-    ["Pause", node.runs === "runs" || node.runs === "cut", commands.signal("STOP", node.name), () => act("pause", one)],
-    ["Resume", node.runs === "paused", commands.signal("CONT", node.name), () => act("resume", one)],
-    ["Restart", true, commands.restart(node, through), () => act("restart", one)],
-    ["Partition", node.runs === "runs", commands.cut([node], "both"), () => act("cut", { nodes: [node.name], way: "both" })],
-    ["Heal all", node.runs === "cut", commands.cut([node], "both", true), () => act("heal", {})],
+    ["Kill", node.runs !== "stopped", commands.signal("KILL", node.name), () => perform("kill", target)],
+    ["Pause", node.runs === "runs" || node.runs === "cut", commands.signal("STOP", node.name), () => perform("pause", target)],
+    ["Resume", node.runs === "paused", commands.signal("CONT", node.name), () => perform("resume", target)],
+    ["Restart", true, commands.restart(node, seed), () => perform("restart", target)],
+    ["Partition", node.runs === "runs", commands.cut([node], "both"), () => perform("cut", { nodes: [node.name], way: "both" })],
+    ["Heal all", node.runs === "cut", commands.cut([node], "both", true), () => perform("heal", {})],
   ];
-  const fitting = all.filter(([, fits]) => fits);
-  const buttons = fitting.map(([label, , command, click]) => {
+  const applicable = all.filter(([, applies]) => applies);
+  const buttons = applicable.map(([label, , command, click]) => {
     const show = () => say(code, command);
     return h(
       "button",
@@ -43,6 +43,6 @@ export function actions(node, world, acted) {
       label,
     );
   });
-  say(code, fitting[0][2]);
+  say(code, applicable[0][2]);
   return [h("div", { class: "row" }, ...buttons), code, problem];
 }

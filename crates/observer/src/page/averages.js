@@ -1,4 +1,4 @@
-// Numbers that are kept: what each node says, the average that it knows, and the true one in the middle.
+// The result of a standing query: each node's gauge and its copy of the average, with the true average in the centre.
 
 import { byId, h, set } from "./dom.js";
 import { watchesAll } from "./events.js";
@@ -7,14 +7,14 @@ import { figure } from "./words.js";
 /** @import {Has, Kept} from "./types.js" */
 /** @import {World} from "./world.js" */
 
-/** Sums in another order differ by less, as a share of the average. */
-const SAME = 1e-9;
+/** The relative error within which two averages are equal. Rounding depends on the order of addition. */
+const TOLERANCE = 1e-9;
 
 export class Averages {
   #world;
-  #middle = byId("average");
-  #explained = byId("legend-average");
-  #shown = "";
+  #centre = byId("average");
+  #legendNote = byId("legend-average");
+  #rendered = "";
 
   /** @param {World} world */
   constructor(world) {
@@ -22,49 +22,49 @@ export class Averages {
   }
 
   update() {
-    const kept = first(this.#world);
-    const said = kept ? summed(kept, truth(this.#world)) : null;
-    const shown = JSON.stringify(said);
-    if (shown === this.#shown) return;
-    this.#shown = shown;
-    this.#middle.hidden = this.#explained.hidden = !said;
-    const [title, average, known] = said ?? ["", "", ""];
-    this.#middle.replaceChildren(h("p", { class: "name" }, title), h("strong", {}, average), h("p", {}, known));
-    set(this.#middle, "title", title);
+    const query = shownQuery(this.#world);
+    const values = query ? summarise(query, truth(this.#world)) : null;
+    const rendered = JSON.stringify(values);
+    if (rendered === this.#rendered) return;
+    this.#rendered = rendered;
+    this.#centre.hidden = this.#legendNote.hidden = !values;
+    const [title, average, convergence] = values ?? ["", "", ""];
+    this.#centre.replaceChildren(h("p", { class: "name" }, title), h("strong", {}, average), h("p", {}, convergence));
+    set(this.#centre, "title", title);
   }
 }
 
-/** The one that the cluster shows. @param {World} world @returns {Kept | undefined} */
-const first = ({ moment }) => moment.kept[0];
+/** Returns the standing query that the cluster view shows. @param {World} world @returns {Kept | undefined} */
+const shownQuery = ({ moment }) => moment.kept[0];
 
-/** What a node has of the one that is shown. @param {World} world @param {string} name @returns {Has | undefined} */
-export const has = (world, name) => first(world)?.nodes[name];
+/** Returns a node's value and average. @param {World} world @param {string} name @returns {Has | undefined} */
+export const has = (world, name) => shownQuery(world)?.nodes[name];
 
 /**
- * The average of what the watched nodes say; nothing if there are others, whose numbers nobody tells here.
+ * Returns the average of the watched nodes' values, or null if there are none or some running node is not watched.
  * @param {World} world
  */
 export function truth(world) {
-  const said = Object.values(first(world)?.nodes ?? {}).flatMap(({ own }) => own ?? []);
-  return said.length > 0 && watchesAll(world) ? said.reduce((a, b) => a + b) / said.length : null;
+  const values = Object.values(shownQuery(world)?.nodes ?? {}).flatMap(({ own }) => own ?? []);
+  return values.length > 0 && watchesAll(world) ? values.reduce((a, b) => a + b) / values.length : null;
 }
 
 /** @param {number | null} average @param {number | null} truth */
 export function isTrue(average, truth) {
-  return average !== null && truth !== null && Math.abs(average - truth) <= SAME * Math.max(1, Math.abs(truth));
+  return average !== null && truth !== null && Math.abs(average - truth) <= TOLERANCE * Math.max(1, Math.abs(truth));
 }
 
 /**
- * In three lines: which number, its average, who knows it.
- * @param {Kept} kept
+ * Returns three lines: the gauge, its average, and either how many nodes have converged or which node reported the average.
+ * @param {Kept} query
  * @param {number | null} truth
  */
-function summed({ number, group, nodes }, truth) {
+function summarise({ number, group, nodes }, truth) {
   const title = `average ${number}${group && ` of ${group}`}`;
   const all = Object.entries(nodes);
   if (truth !== null) {
-    const known = all.filter(([, { average }]) => isTrue(average, truth)).length;
-    return [title, figure(truth), `${known} of ${all.length} converged`];
+    const convergence = all.filter(([, { average }]) => isTrue(average, truth)).length;
+    return [title, figure(truth), `${convergence} of ${all.length} converged`];
   }
   const [name, average] = all.flatMap(([name, { average }]) => (average === null ? [] : [[name, figure(average)]]))[0] ?? ["", "-"];
   return [title, average, name && `as seen by ${name}`];

@@ -1,4 +1,4 @@
-// An event's spreading, packets and bytes: three charts on one axis of time.
+// The charts view: an event's dissemination, the packet rate and the byte rate, on a shared time axis.
 
 import { byId, h, set } from "./dom.js";
 import { addressed } from "./events.js";
@@ -18,16 +18,19 @@ export class Charts {
   #range = "This event";
   #buttons;
   #plots;
-  /** When the event began, if the axis counts from there. @type {{from: number, to: number, origin: number | null}} */
+  /**
+   * The time axis. `origin` is the start of the event if the labels are relative to it.
+   * @type {{from: number, to: number, origin: number | null}}
+   */
   #axis = { from: 0, to: 1, origin: null };
-  #drawn = 0;
+  #drawnAt = 0;
 
   /** @param {World} world */
   constructor(world) {
     this.#world = world;
-    this.#plots = Array.from({ length: 3 }, () => new Plot((share) => this.#look(share)));
+    this.#plots = Array.from({ length: 3 }, () => new Plot((fraction) => this.#seek(fraction)));
     this.#buttons = /** @type {Range[]} */ (["5 min", "1 min", "10 s", "This event"]).map((range) =>
-      h("button", { type: "button", class: "quiet", click: () => this.#choose(range) }, range),
+      h("button", { type: "button", class: "quiet", click: () => this.#selectRange(range) }, range),
     );
     const key = h(
       "ul",
@@ -56,26 +59,26 @@ export class Charts {
   }
 
   frame() {
-    if (this.#world.clock.live && performance.now() - this.#drawn > 250) this.#draw();
+    if (this.#world.clock.live && performance.now() - this.#drawnAt > 250) this.#draw();
   }
 
   /** @param {Range} range */
-  #choose(range) {
+  #selectRange(range) {
     this.#range = range;
     this.#draw();
   }
 
-  /** @param {number} share */
-  #look(share) {
+  /** @param {number} fraction */
+  #seek(fraction) {
     const { from, to } = this.#axis;
-    this.#world.clock.look(Math.min(from + share * (to - from), this.#world.clock.now));
+    this.#world.clock.look(Math.min(from + fraction * (to - from), this.#world.clock.now));
   }
 
-  /** From when to when: up to now, or around what is looked at. */
-  #between() {
+  /** Returns the time range of the axis: the event's, or a fixed span that ends now or surrounds the displayed time. */
+  #timeRange() {
     const { clock, rumor } = this.#world;
     if (this.#range === "This event" && rumor) {
-      // While it spreads, and as much again: that it is told no more may take a hundred times as long.
+      // Twice the time to the last delivery. Forwarding can continue a hundred times as long, which would flatten the curves.
       const times = this.#infections().map(({ at_ms }) => at_ms);
       const first = Math.min(rumor.at_ms, ...times);
       const span = Math.max(0.2, ...times.map((at) => at - first));
@@ -86,17 +89,17 @@ export class Charts {
     return { from: to - span, to, origin: null };
   }
 
-  /** All that is known of the event, whatever time is looked at. */
+  /** Returns all known deliveries of the selected event, regardless of the displayed time. */
   #infections() {
     const { rumor, latest } = this.#world;
     return rumor ? [...(latest.infections.get(rumor.id)?.values() ?? [])] : [];
   }
 
   #draw() {
-    this.#drawn = performance.now();
+    this.#drawnAt = performance.now();
     const { clock, history, rumor } = this.#world;
     this.#buttons.forEach((button) => set(button, "aria-pressed", String(button.textContent === this.#range)));
-    const { from, to, origin } = (this.#axis = this.#between());
+    const { from, to, origin } = (this.#axis = this.#timeRange());
     const infections = this.#infections();
     const of = Math.max(infections.length, addressed(this.#world));
     const { s, i, r, logistic } = sir(infections, of, Math.min(to, clock.now));
@@ -104,7 +107,7 @@ export class Charts {
     const time = (/** @type {number} */ at) =>
       origin === null ? clockTime(at) : `${at < origin ? "−" : ""}${duration(Math.abs(at - origin))}`;
     const shared = { from, to, shown: clock.shown, time };
-    const whole = (/** @type {number} */ n) => String(Math.round(n));
+    const integer = (/** @type {number} */ n) => String(Math.round(n));
     this.#plots[0].draw({
       ...shared,
       title: rumor ? `Nodes by infection state for ${rumor.name} ${rumor.payload}${rate}` : "No event yet",
@@ -114,14 +117,14 @@ export class Charts {
         { name: "s", series: s },
         { name: "logistic", series: logistic?.curve ?? [] },
       ],
-      unit: whole,
+      unit: integer,
       most: of,
     });
     this.#plots[1].draw({
       ...shared,
       title: "Packets per second",
       curves: [{ name: "rate", series: steps(history.traffic, "packets"), fill: true }],
-      unit: whole,
+      unit: integer,
     });
     this.#plots[2].draw({
       ...shared,

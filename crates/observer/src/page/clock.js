@@ -1,39 +1,39 @@
-// The time that is shown: now, or a time of the last five minutes that somebody looks at, still or played slowly.
+// The displayed time: either the present, or a point in the last five minutes that is paused or being replayed.
 //
-// Everything that moves is a function of this time. So looking back shows packets in flight where they were, and an
-// event that reached all in 100 ms can be watched.
+// All animation is a function of this time, so a replay shows packets where they were, and can slow down a fast event.
 
 export class Clock {
-  /** Server's clock minus ours. */
-  #ahead = 0;
-  /** Where the past is shown, or null for now. @type {number | null} */
+  /** The server's clock minus the browser's, in milliseconds. */
+  #offset = 0;
+  /** The displayed time during a replay, or null when live. @type {number | null} */
   #past = null;
-  /** Of the past: 0 stands still, 1 is as fast as it was. */
+  /** The replay speed: 0 is paused, 1 is real time. */
   speed = 0;
-  /** Played until then, it is live again. */
+  /** The time at which the replay ends and the clock returns to live. */
   #until = Infinity;
-  #last = 0;
+  #lastFrame = 0;
 
-  /** @param {number} now_ms The server's time, just heard. */
+  /** @param {number} now_ms The server's time in a response that has just arrived. */
   set(now_ms) {
-    this.#ahead = now_ms - Date.now();
+    this.#offset = now_ms - Date.now();
   }
 
-  /** The server's time. */
+  /** The server's current time. */
   get now() {
-    return Date.now() + this.#ahead;
+    return Date.now() + this.#offset;
   }
 
   get live() {
     return this.#past === null;
   }
 
-  /** The time that is shown. */
+  /** The displayed time. */
   get shown() {
     return this.#past ?? this.now;
   }
 
   /**
+   * Displays the time `at`, and replays from there at `speed` up to `until`.
    * @param {number} at
    * @param {number} speed
    * @param {number} until
@@ -50,14 +50,14 @@ export class Clock {
   }
 
   /**
-   * Moves on; one that is played to the end is live again.
-   * @param {number} frame The browser's time of this frame.
+   * Advances the replay, and returns to live at its end.
+   * @param {number} frame The browser's timestamp of this frame.
    */
   tick(frame) {
-    const passed = Math.min(frame - this.#last, 100);
-    this.#last = frame;
+    const elapsed = Math.min(frame - this.#lastFrame, 100);
+    this.#lastFrame = frame;
     if (this.#past === null) return;
-    this.#past += passed * this.speed;
+    this.#past += elapsed * this.speed;
     if (this.#past >= Math.min(this.now, this.#until)) this.goLive();
   }
 }

@@ -1,32 +1,32 @@
-// What the page does, as commands that do the same to real agents. Words are quoted as a shell needs it.
+// The shell commands that have the same effect on real agents as the page's controls have on the demo.
 
 /** @import {Node} from "./types.js" */
 
 /** @typedef {"both" | "in" | "out"} Way */
 
 /** @param {string} word */
-function quoted(word) {
+function shellQuote(word) {
   return /^[\w.:/=@%+-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
 }
 
 /** @param {string} at @param {string} name @param {string} payload */
 export function event(at, name, payload) {
-  return ["bruit event", quoted(name), payload && quoted(payload), "--agent", quoted(at)].filter(Boolean).join(" ");
+  return ["bruit event", shellQuote(name), payload && shellQuote(payload), "--agent", shellQuote(at)].filter(Boolean).join(" ");
 }
 
 /** @param {string} at @param {string} key @param {string} value */
 export function write(at, key, value) {
-  return `bruit state set ${quoted(key)} ${quoted(value)} --agent ${quoted(at)}`;
+  return `bruit state set ${shellQuote(key)} ${shellQuote(value)} --agent ${shellQuote(at)}`;
 }
 
 /** @param {"KILL" | "STOP" | "CONT"} signal @param {string} node */
 export function signal(signal, node) {
-  return `pkill -${signal} -f ${quoted(`agent --node ${node}`)}`;
+  return `pkill -${signal} -f ${shellQuote(`agent --node ${node}`)}`;
 }
 
-/** @param {Node} node @param {string} through The address of another. */
-export function restart(node, through) {
-  return `bruit agent --node ${quoted(node.name)} --bind ${node.address} --join ${through}`;
+/** @param {Node} node @param {string} seed The address of another node. */
+export function restart(node, seed) {
+  return `bruit agent --node ${shellQuote(node.name)} --bind ${node.address} --join ${seed}`;
 }
 
 /** @param {Node[]} nodes @param {Way} way @param {boolean} [heal] */

@@ -1,20 +1,20 @@
-// How the others see a node: by how many of them each status, and which of these the page shows.
+// Summarises a node's status across the membership views of its peers.
 
 /** @import {Moment} from "./moment.js" */
 /** @import {Opinion, Status} from "./types.js" */
 
-/** In the order in which a ring is drawn, and in which one wins over an equally frequent one. */
+/** The statuses in the order in which a node's ring draws them. In a tie, the earlier one is displayed. */
 export const STATUSES = /** @type {const} */ (["dead", "left", "suspect", "alive", "unknown"]);
 
 /** @typedef {Status | "unknown"} Shown */
 
 /**
  * @typedef {object} Seen
- * @property {Record<Shown, number>} by How many observers say so.
- * @property {number} of How many look.
- * @property {Shown} shown What most say.
- * @property {number} incarnation The highest that anyone knows.
- * @property {number} since When the last of them changed its mind.
+ * @property {Record<Shown, number>} by The number of observers that report each status.
+ * @property {number} of The number of observers.
+ * @property {Shown} shown The most common status.
+ * @property {number} incarnation The highest incarnation in any view.
+ * @property {number} since The time of the latest status change in any view.
  * @property {string[]} accusers
  */
 
@@ -29,15 +29,15 @@ export function seen(moment, target) {
   let [of, incarnation, since] = [0, 0, 0];
   for (const [observer, row] of moment.views) {
     if (observer === target && moment.views.size > 1) continue;
-    const opinion = row.get(target);
+    const entry = row.get(target);
     of += 1;
-    by[opinion?.status ?? "unknown"] += 1;
-    if (!opinion) continue;
-    incarnation = Math.max(incarnation, opinion.incarnation);
-    since = Math.max(since, opinion.since);
-    for (const accuser of accused(opinion)) accusers.add(accuser);
+    by[entry?.status ?? "unknown"] += 1;
+    if (!entry) continue;
+    incarnation = Math.max(incarnation, entry.incarnation);
+    since = Math.max(since, entry.since);
+    for (const accuser of accused(entry)) accusers.add(accuser);
   }
-  // Where nodes know their neighbours alone, the others have no opinion.
+  // Under partial membership, only the node's neighbours count as observers.
   if (moment.partial && of > by.unknown) {
     of -= by.unknown;
     by.unknown = 0;
@@ -47,18 +47,18 @@ export function seen(moment, target) {
 }
 
 /**
- * Who accuses, by this opinion.
- * @param {Opinion} opinion
+ * Returns the nodes that raised or confirmed the suspicion in this view entry.
+ * @param {Opinion} entry
  * @returns {string[]}
  */
-export function accused(opinion) {
-  return opinion.status === "suspect" || opinion.status === "dead" ? (opinion.by ?? []) : [];
+export function accused(entry) {
+  return entry.status === "suspect" || entry.status === "dead" ? (entry.by ?? []) : [];
 }
 
 const collator = new Intl.Collator("en", { numeric: true });
 
 /**
- * Names as people order them: node-2 before node-10.
+ * Compares names in natural order, so that node-2 precedes node-10.
  * @param {string} a
  * @param {string} b
  */

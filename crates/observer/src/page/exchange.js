@@ -1,4 +1,4 @@
-// One exchange, frozen: SYN, ACK and ACK2 as three cards.
+// The exchange view: the SYN, ACK and ACK2 of one captured exchange, as three cards.
 
 import { byId, h, say, set } from "./dom.js";
 import { differing, read } from "./notation.js";
@@ -8,35 +8,36 @@ import { bytes, clockTime } from "./words.js";
 /** @import {Exchange} from "./types.js" */
 /** @import {World} from "./world.js" */
 
-const NAMES = /** @type {const} */ (["syn", "ack", "ack2"]);
+const MESSAGES = /** @type {const} */ (["syn", "ack", "ack2"]);
 
 export class ExchangeView {
   #world;
   #title = h("p", { class: "lead" });
   #cards = h("div", { class: "exchange" });
   #next = h("button", { type: "button" }, "Capture next");
-  #at = h("select", { id: "exchange-at" });
+  #node = h("select", { id: "exchange-at" });
   #problem = h("p", { class: "problem", role: "status", hidden: true });
   /** @type {Exchange | null} */
-  #frozen = null;
+  #displayed = null;
   #waiting = true;
-  #begun = false;
-  #names = "";
+  #started = false;
+  #namesKey = "";
 
   /** @param {World} world */
   constructor(world) {
     this.#world = world;
-    const last = h("button", { type: "button", class: "quiet", click: () => this.#trace() }, "Show latest");
-    const bar = h("div", { class: "row" }, this.#next, h("label", { class: "field", for: "exchange-at" }, "Node", this.#at), last);
-    this.#next.addEventListener("click", () => this.#wait());
-    const explained = h(
+    const latest = h("button", { type: "button", class: "quiet", click: () => this.#loadLatest() }, "Show latest");
+    const field = h("label", { class: "field", for: "exchange-at" }, "Node", this.#node);
+    const bar = h("div", { class: "row" }, this.#next, field, latest);
+    this.#next.addEventListener("click", () => this.#captureNext());
+    const explanation = h(
       "p",
       { class: "soft" },
       "SYN lists the initiator's digests as node:generation:version. ACK requests what the peer is missing and carries its newer values. ACK2 carries the requested values. Only differences are transferred; they are highlighted.",
     );
     byId("view-exchange").append(
       h("div", { class: "head" }, h("h2", {}, "Exchange"), bar),
-      explained,
+      explanation,
       this.#title,
       this.#problem,
       this.#cards,
@@ -46,73 +47,71 @@ export class ExchangeView {
   update() {
     const { names, moment, exchange } = this.#world;
     const watched = names.filter((name) => moment.nodes.get(name)?.watched);
-    if (this.#names !== watched.join()) {
-      this.#names = watched.join();
-      const chosen = this.#at.value;
-      this.#at.replaceChildren(...watched.map((name) => h("option", { value: name }, name)));
-      if (watched.includes(chosen)) this.#at.value = chosen;
+    if (this.#namesKey !== watched.join()) {
+      this.#namesKey = watched.join();
+      const previous = this.#node.value;
+      this.#node.replaceChildren(...watched.map((name) => h("option", { value: name }, name)));
+      if (watched.includes(previous)) this.#node.value = previous;
     }
-    if (!this.#begun && watched.length > 0) this.#begin();
-    if (this.#waiting && exchange && exchange !== this.#frozen) this.#freeze(exchange);
+    if (!this.#started && watched.length > 0) this.#start();
+    if (this.#waiting && exchange && exchange !== this.#displayed) this.#display(exchange);
     say(this.#next, this.#waiting ? "Waiting for an exchange" : "Capture next");
     set(this.#next, "aria-busy", this.#waiting ? "true" : null);
-    if (!this.#frozen) say(this.#title, "No exchange yet. Nodes exchange state only when their views differ.");
+    if (!this.#displayed) say(this.#title, "No exchange yet. Nodes exchange state only when their views differ.");
   }
 
-  /** What there was before we came, until the next is taken. */
-  async #begin() {
-    this.#begun = true;
-    await this.#trace();
+  /** Shows the latest exchange from before the view was opened, until the stream delivers a new one. */
+  async #start() {
+    this.#started = true;
+    await this.#loadLatest();
     this.#problem.hidden = true;
     this.#waiting = true;
     this.#world.revision += 1;
   }
 
-  #wait() {
+  #captureNext() {
     this.#waiting = true;
     this.#world.revision += 1;
-    this.#frozen ??= this.#world.exchange;
+    this.#displayed ??= this.#world.exchange;
   }
 
-  /** The last that a node began. */
-  async #trace() {
-    const at = this.#at.value;
-    const answer = await fetch(`/v1/trace?at=${encodeURIComponent(at)}`).catch(() => null);
-    const said = answer?.ok ? await answer.json() : null;
-    this.#problem.hidden = said !== null;
-    say(this.#problem, said ? "" : `${at} has not initiated an exchange yet: its state has always matched its peers'.`);
-    if (said) this.#freeze({ at_ms: NaN, ...said, at });
+  /** Fetches and shows the latest exchange that the selected node initiated. */
+  async #loadLatest() {
+    const at = this.#node.value;
+    const response = await fetch(`/v1/trace?at=${encodeURIComponent(at)}`).catch(() => null);
+    const trace = response?.ok ? await response.json() : null;
+    this.#problem.hidden = trace !== null;
+    say(this.#problem, trace ? "" : `${at} has not initiated an exchange yet: its state has always matched its peers'.`);
+    if (trace) this.#display({ at_ms: NaN, ...trace, at });
   }
 
   /** @param {Exchange} exchange */
-  #freeze(exchange) {
-    this.#frozen = exchange;
+  #display(exchange) {
+    this.#displayed = exchange;
     this.#waiting = false;
     const lines = read(exchange);
-    const lit = differing(lines);
+    const highlighted = differing(lines);
     const { at, with: peer } = exchange;
-    say(
-      this.#title,
-      `${at} with ${peer}${Number.isFinite(exchange.at_ms) ? `, ${clockTime(exchange.at_ms)}` : ""}: ${lit.size} of ${lines.syn.length} differ`,
-    );
+    const time = Number.isFinite(exchange.at_ms) ? ` at ${clockTime(exchange.at_ms)}` : "";
+    say(this.#title, `${at} with ${peer}${time}: ${highlighted.size} of ${lines.syn.length} digests differ`);
     const parts = [[part("", lines.syn)], [part("requests", lines.wants), part("newer values", lines.ack)], [part("", lines.ack2)]];
     this.#cards.replaceChildren(
-      ...NAMES.map((name, i) => this.#card(name, i === 1 ? [peer, at] : [at, peer], exchange, i, parts[i])),
+      ...MESSAGES.map((name, i) => this.#card(name, i === 1 ? [peer, at] : [at, peer], exchange, i, parts[i])),
     );
     this.#cards
       .querySelectorAll("[data-about]")
-      .forEach((line) => line.classList.toggle("lit", lit.has(line.getAttribute("data-about") ?? "")));
+      .forEach((line) => line.classList.toggle("lit", highlighted.has(line.getAttribute("data-about") ?? "")));
   }
 
   /**
-   * @param {typeof NAMES[number]} name
-   * @param {string[]} way
+   * @param {typeof MESSAGES[number]} name
+   * @param {string[]} direction
    * @param {Exchange} exchange
    * @param {number} i
    * @param {(HTMLElement | null)[]} parts
    */
   #card(name, [from, to], exchange, i, parts) {
-    const there = parts.filter((part) => part !== null);
+    const present = parts.filter((part) => part !== null);
     return h(
       "article",
       { class: "message", "data-message": name },
@@ -123,7 +122,7 @@ export class ExchangeView {
         h("span", { class: "way" }, `${from} → ${to}`),
         h("span", { class: "bytes" }, bytes(exchange.bytes[i])),
       ),
-      ...(there.length > 0 ? there : [h("p", { class: "soft" }, "empty")]),
+      ...(present.length > 0 ? present : [h("p", { class: "soft" }, "empty")]),
     );
   }
 }

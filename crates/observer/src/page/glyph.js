@@ -1,4 +1,4 @@
-// One node of the picture: its shape says how the others see it, its ring by how many of them.
+// One node in the cluster view. Its shape shows its most common status among its peers, and its ring each status's share.
 
 import { s, set, say } from "./dom.js";
 import { STATUSES } from "./consensus.js";
@@ -7,7 +7,7 @@ import { figure } from "./words.js";
 /** @import {Seen} from "./consensus.js" */
 /** @import {Has, Infection, Node, Spot} from "./types.js" */
 
-/** Shapes in a circle of radius 1. */
+/** The SVG path for each status, within a circle of radius 1. */
 const SHAPES = {
   alive: "M-.68 0a.68.68 0 1 0 1.36 0a.68.68 0 1 0-1.36 0z",
   suspect: "M0-.72L.68.5H-.68z",
@@ -16,7 +16,7 @@ const SHAPES = {
   unknown: "M-.3 0a.3.3 0 1 0 .6 0a.3.3 0 1 0-.6 0z",
 };
 
-/** What is the matter with it by our own hand. */
+/** The SVG path of the badge for each injected fault. */
 const BADGES = {
   runs: "",
   paused: "M-2.2-3V3M2.2-3V3",
@@ -24,8 +24,8 @@ const BADGES = {
   stopped: "M-2-2H2V2H-2z",
 };
 
-/** Between a name and the number below it, in pixels. */
-const LINE = 13;
+/** The distance between the baselines of a name and of the value below it, in pixels. */
+const LINE_HEIGHT = 13;
 
 export class Glyph {
   #halo = s("circle", { class: "halo" });
@@ -34,15 +34,15 @@ export class Glyph {
   #label = s("text", { class: "label", "aria-hidden": "true" });
   #own = s("text", { class: "own" });
   #average = s("text", {});
-  /** How far the name goes up to make room for the number. */
-  #up = 0;
-  /** Its number, in words. */
-  #numbers = "";
+  /** How far the name moves up to make room for the value, in pixels. */
+  #labelShift = 0;
+  /** The gauge and the average, as text for the accessible name. */
+  #gaugeText = "";
   #badge = s("g", { class: "badge" }, s("circle", { r: 7 }), s("path", {}));
   #shares = STATUSES.map((status) => s("circle", { class: `share ${status}`, pathLength: 100 }));
   #hit = s("circle", { class: "hit" });
   element = s("g", { class: "node", tabindex: 0, role: "button" });
-  /** Its number and the average that it knows; drawn apart, for its name says them in words. */
+  /** The gauge and the average. They are outside `element`, whose accessible name already includes them. */
   numbers = s("g", {}, this.#own, this.#average);
 
   /** @param {string} name */
@@ -68,58 +68,58 @@ export class Glyph {
     set(this.#hit, "r", Math.max(11, radius * 1.85).toFixed(1));
     set(this.#shape, "transform", `scale(${radius.toFixed(1)})`);
     set(this.#badge, "transform", `translate(${(radius * 1.05).toFixed(1)} ${(-radius * 1.05).toFixed(1)})`);
-    const away = radius * 1.6 + 7;
+    const distance = radius * 1.6 + 7;
     const [cos, sin] = [Math.cos(angle), Math.sin(angle)];
-    const write = (/** @type {Element} */ text, /** @type {1 | -1} */ side, /** @type {number} */ down) => {
-      set(text, "x", (side * cos * away).toFixed(1));
-      set(text, "y", (side * sin * (away + 3) + 4 + down).toFixed(1));
+    const position = (/** @type {Element} */ text, /** @type {1 | -1} */ side, /** @type {number} */ offset) => {
+      set(text, "x", (side * cos * distance).toFixed(1));
+      set(text, "y", (side * sin * (distance + 3) + 4 + offset).toFixed(1));
       set(text, "text-anchor", Math.abs(cos) < 0.3 ? "middle" : side * cos > 0 ? "start" : "end");
     };
-    this.#up = (LINE * (1 - sin)) / 2;
-    write(this.#label, 1, 0);
-    write(this.#own, 1, LINE - this.#up);
-    write(this.#average, -1, 0);
+    this.#labelShift = (LINE_HEIGHT * (1 - sin)) / 2;
+    position(this.#label, 1, 0);
+    position(this.#own, 1, LINE_HEIGHT - this.#labelShift);
+    position(this.#average, -1, 0);
   }
 
   /**
-   * @param {Has | undefined} has Of the number that is kept, if one is.
-   * @param {boolean} isTrue Whether the average that it knows is the true one.
-   * @param {boolean} drawn Whether there is room for it.
+   * @param {Has | undefined} gauge The node's value and average, if there is a standing query.
+   * @param {boolean} isTrue Whether the node's average equals the true average.
+   * @param {boolean} visible Whether there is room to draw the numbers.
    */
-  number(has, isTrue, drawn) {
-    const [own, average] = [has?.own ?? null, has?.average ?? null].map((n) => (n === null ? "" : figure(n)));
-    say(this.#own, drawn ? own : "");
-    say(this.#average, drawn ? average : "");
+  number(gauge, isTrue, visible) {
+    const [own, average] = [gauge?.own ?? null, gauge?.average ?? null].map((n) => (n === null ? "" : figure(n)));
+    say(this.#own, visible ? own : "");
+    say(this.#average, visible ? average : "");
     set(this.#average, "class", isTrue ? "average true" : "average");
-    set(this.#label, "dy", drawn && own ? (-this.#up).toFixed(1) : null);
-    this.#numbers = [own && `value ${own}`, average && `cluster average ${average}`].filter(Boolean).join(", ");
+    set(this.#label, "dy", visible && own ? (-this.#labelShift).toFixed(1) : null);
+    this.#gaugeText = [own && `value ${own}`, average && `cluster average ${average}`].filter(Boolean).join(", ");
   }
 
   /**
    * @param {Node} node
    * @param {Seen} seen
-   * @param {Infection | undefined} infection In the event that is shown.
+   * @param {Infection | undefined} infection The node's part in the selected event.
    * @param {{selected: boolean, picked: boolean, labelled: boolean}} marks
    */
   show(node, seen, infection, { selected, picked, labelled }) {
     const marks = [selected && "selected", picked && "picked", (labelled || seen.shown !== "alive") && "labelled"];
     set(this.element, "class", ["node", seen.shown, node.runs, ...marks.filter(Boolean)].join(" "));
     set(this.element, "aria-pressed", selected ? "true" : "false");
-    set(this.element, "aria-label", [described(node, seen, infection), this.#numbers].filter(Boolean).join("; "));
+    set(this.element, "aria-label", [describe(node, seen, infection), this.#gaugeText].filter(Boolean).join("; "));
     set(this.element, "data-status", seen.shown);
     set(this.#shape, "d", SHAPES[seen.shown]);
     set(this.#halo, "class", `halo ${infection?.state ?? ""} ${infection && !infection.via ? "origin" : ""}`);
     const badge = this.#badge.lastElementChild;
     if (badge) set(badge, "d", BADGES[node.runs]);
-    this.#share(seen);
+    this.#drawShares(seen);
   }
 
   /** @param {Seen} seen */
-  #share(seen) {
+  #drawShares(seen) {
     let start = 0;
     STATUSES.forEach((status, i) => {
       const share = seen.of === 0 ? 0 : (100 * seen.by[status]) / seen.of;
-      // A gap between the parts, so that they can be told apart without their colour.
+      // A gap separates the segments, so that they can be distinguished without colour.
       const gap = share > 0 && share < 100 ? Math.min(3, share / 3) : 0;
       set(
         this.#shares[i],
@@ -134,16 +134,16 @@ export class Glyph {
 }
 
 /**
- * All of it in a sentence, for who does not see it.
+ * Returns the accessible name of a node.
  * @param {Node} node
  * @param {Seen} seen
  * @param {Infection | undefined} infection
  */
-function described(node, seen, infection) {
-  const opinions = STATUSES.filter((status) => seen.by[status] > 0).map(
+function describe(node, seen, infection) {
+  const statuses = STATUSES.filter((status) => seen.by[status] > 0).map(
     (status) => `${status} in ${seen.by[status]} of ${seen.of} views`,
   );
-  const parts = [node.name, opinions.join(", ") || "not in any view"];
+  const parts = [node.name, statuses.join(", ") || "not in any view"];
   if (node.runs !== "runs") parts.push(node.runs === "cut" ? "partitioned" : node.runs);
   if (infection) parts.push(infection.via ? `received the event from ${infection.via}, hop ${infection.hop}` : "origin of the event");
   return parts.join("; ");

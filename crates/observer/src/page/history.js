@@ -1,65 +1,65 @@
-// The last five minutes: what happened, and moments in between from which any other is found.
+// The last five minutes of stream items, with periodic keyframes from which the state at any time is rebuilt.
 
 import { Moment } from "./moment.js";
 
 /** @import {Item, Packet, Traffic} from "./types.js" */
 
-/** How far back one can look. */
+/** The length of the history. */
 export const SPAN_MS = 5 * 60_000;
-/** A moment is kept this often: looking back applies the items of at most this time. */
+/** The interval between keyframes. Rebuilding a state applies the items of at most one interval. */
 const KEYFRAME_MS = 5_000;
-/** A picture is a moment, too, and one is asked for each second at most. */
+/** Each snapshot is also a keyframe, and the suspicions view fetches one per second. */
 const MAX_KEYFRAMES = SPAN_MS / 1_000;
-/** Items that change the cluster: 200 nodes that all change their minds about 100. */
+/** The maximum number of state changes: enough for 200 nodes that each report a new status for 100 members. */
 const MAX_ITEMS = 20_000;
-/** Sampled packets: five minutes of 100 a second, or 60 s of the most that the server sends. */
+/** The maximum number of sampled packets: five minutes at 100 per second, or 60 s at the server's maximum rate. */
 const MAX_PACKETS = 30_000;
 
 export class History {
-  /** @type {Moment[]} By time. */
+  /** @type {Moment[]} Oldest first. */
   #keyframes = [];
-  /** @type {Item[]} By time. */
+  /** @type {Item[]} Oldest first. */
   #items = [];
-  /** @type {Packet[]} By time. */
+  /** @type {Packet[]} Oldest first. */
   packets = [];
-  /** @type {Traffic[]} By time, one a second. */
+  /** @type {Traffic[]} Oldest first, one per second. */
   traffic = [];
 
   /**
-   * All that came before is of another cluster, or has a gap; what is known now starts it anew.
+   * Adds a snapshot as a keyframe, and discards the keyframes and items that are newer than it.
    * @param {Moment} now
    */
   restart(now) {
     this.#keyframes = this.#keyframes.filter((moment) => moment.at < now.at);
-    push(this.#keyframes, now.copy(), MAX_KEYFRAMES);
+    insertSorted(this.#keyframes, now.copy(), MAX_KEYFRAMES);
     this.#items = this.#items.filter((item) => item.at_ms <= now.at);
   }
 
   /**
-   * An item that `now` has taken.
+   * Records an item that has been applied to `now`.
    * @param {Moment} now
    * @param {Item} item
    */
   add(now, item) {
-    push(this.#items, item, MAX_ITEMS);
+    insertSorted(this.#items, item, MAX_ITEMS);
     this.keep(now);
   }
 
-  /** @param {Moment} now */
+  /** Adds `now` as a keyframe if one is due. @param {Moment} now */
   keep(now) {
     const last = this.#keyframes.at(-1);
     if (last && now.at - last.at < KEYFRAME_MS) return;
-    push(this.#keyframes, now.copy(), MAX_KEYFRAMES);
+    insertSorted(this.#keyframes, now.copy(), MAX_KEYFRAMES);
   }
 
   /** @param {Packet} packet */
   packet(packet) {
-    push(this.packets, packet, MAX_PACKETS);
+    insertSorted(this.packets, packet, MAX_PACKETS);
   }
 
   /** @param {Traffic} traffic */
   addTraffic(traffic) {
-    push(this.traffic, traffic, SPAN_MS / 1000 + 1);
+    insertSorted(this.traffic, traffic, SPAN_MS / 1000 + 1);
   }
 
   /** The earliest time that can be shown. */
@@ -67,21 +67,21 @@ export class History {
     return this.#keyframes[0]?.at ?? 0;
   }
 
-  /** What happened, oldest first. */
+  /** The state changes, oldest first. */
   get items() {
     return this.#items;
   }
 
   /**
-   * The cluster as it was.
+   * Rebuilds the state of the cluster at the time `at`.
    * @param {number} at
    * @returns {Moment}
    */
   moment(at) {
     const i = this.#keyframes.findLastIndex((moment) => moment.at <= at);
-    const from = this.#keyframes[Math.max(i, 0)];
-    const moment = from?.copy() ?? new Moment();
-    // Before we came: what the first picture told of earlier times.
+    const keyframe = this.#keyframes[Math.max(i, 0)];
+    const moment = keyframe?.copy() ?? new Moment();
+    // For a time before the first keyframe, only the events can be rewound.
     if (moment.at > at) moment.rewind(at);
     for (let j = after(this.#items, moment.at); j < this.#items.length && this.#items[j].at_ms <= at; j++) {
       moment.apply(this.#items[j]);
@@ -91,7 +91,7 @@ export class History {
 }
 
 /**
- * Where the items later than `at` begin.
+ * Returns the index of the first item that is later than `at`.
  * @param {{at_ms: number}[]} items
  * @param {number} at
  */
@@ -106,18 +106,18 @@ export function after(items, at) {
 }
 
 /**
- * Keeps order of time and a bound: a tenth goes at once, so that the cost of forgetting is spread.
+ * Inserts an item in order of time. When the list overflows, its oldest tenth is dropped, which amortises the cost.
  * @template {{at_ms: number} | {at: number}} T
  * @param {T[]} list
  * @param {T} item
- * @param {number} most
+ * @param {number} maxLength
  */
-function push(list, item, most) {
+function insertSorted(list, item, maxLength) {
   list.push(item);
   for (let i = list.length - 1; i > 0 && time(list[i]) < time(list[i - 1]); i--) {
     [list[i], list[i - 1]] = [list[i - 1], list[i]];
   }
-  if (list.length > most) list.splice(0, Math.ceil(most / 10));
+  if (list.length > maxLength) list.splice(0, Math.ceil(maxLength / 10));
 }
 
 /** @param {{at_ms: number} | {at: number | string}} item */

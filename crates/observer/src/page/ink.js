@@ -1,4 +1,4 @@
-// Colours for canvases, from the style sheet: read once, and again when the theme changes.
+// Canvas helpers. Colours are read from the style sheet and cached until the theme changes.
 
 const NAMES = /** @type {const} */ ([
   "ink",
@@ -26,26 +26,26 @@ const NAMES = /** @type {const} */ ([
 /** @typedef {typeof NAMES[number]} Ink */
 
 /** @type {Map<Ink, string>} */
-const known = new Map();
+const colours = new Map();
 
 /** @param {Ink} name */
 export function ink(name) {
-  if (known.size === 0) refreshInk();
-  return known.get(name) ?? "#888";
+  if (colours.size === 0) refreshInk();
+  return colours.get(name) ?? "#888";
 }
 
-/** Asks the style sheet: a probe resolves `light-dark()`, which a custom property does not. */
+/** Reloads the colours. It uses a probe element, because reading a custom property does not resolve `light-dark()`. */
 export function refreshInk() {
   const probe = document.body.appendChild(document.createElement("i"));
   for (const name of NAMES) {
     probe.style.setProperty("color", `var(--${name})`);
-    known.set(name, getComputedStyle(probe).color);
+    colours.set(name, getComputedStyle(probe).color);
   }
   probe.remove();
 }
 
 /**
- * Makes a canvas as sharp as the screen; its context then draws in pixels of the page.
+ * Sizes a canvas for the device pixel ratio and clears it. The returned context draws in CSS pixels.
  * @param {HTMLCanvasElement} canvas
  * @param {number} width
  * @param {number} height

@@ -1,4 +1,4 @@
-// A node's inside, as it tells it: its view of everyone, timers, queue, its last packets decoded.
+// The details that a node reports about itself: its membership view, timers, stored entries and latest packets.
 
 import { inOrder } from "./consensus.js";
 import { h, say } from "./dom.js";
@@ -7,60 +7,60 @@ import { bytes, clockTime, count, duration } from "./words.js";
 /** @import {Decoded, Inside, Member} from "./types.js" */
 /** @import {World} from "./world.js" */
 
-/** A timer's bar is full at this. */
-const LONGEST_MS = 5_000;
+/** The remaining time at which a timer's bar is full. */
+const TIMER_SCALE_MS = 5_000;
 
 /**
- * Renews the sections in place: what is folded stays folded.
- * @param {HTMLElement} into
- * @param {Inside | null} said
+ * Updates the sections in place, so that collapsed ones stay collapsed.
+ * @param {HTMLElement} container
+ * @param {Inside | null} details
  * @param {World} world
  */
-export function inside(into, said, world) {
-  if (!said) {
-    const why = world.demo
+export function inside(container, details, world) {
+  if (!details) {
+    const reason = world.demo
       ? "This node is not running, so it cannot be queried."
       : "Details are only available for the local agent. Open this node's own page to see them.";
-    if (into.textContent !== why) into.replaceChildren(h("p", { class: "soft" }, why));
+    if (container.textContent !== reason) container.replaceChildren(h("p", { class: "soft" }, reason));
     return;
   }
-  if (into.children.length !== 4)
-    into.replaceChildren(
+  if (container.children.length !== 4)
+    container.replaceChildren(
       ...["view", "timers", "queue", "packets"].map((id) =>
         h("details", { open: id !== "queue", "data-part": id }, h("summary", {}), h("div", { class: "scroll", tabindex: 0 })),
       ),
     );
   const parts = /** @type {[string, Element[]][]} */ ([
     [
-      `Membership view: ${count(said.view.length, "member")}`,
-      [h("table", {}, h("tbody", {}, ...said.view.toSorted((a, b) => inOrder(a.name, b.name)).map(member)))],
+      `Membership view: ${count(details.view.length, "member")}`,
+      [h("table", {}, h("tbody", {}, ...details.view.toSorted((a, b) => inOrder(a.name, b.name)).map(member)))],
     ],
-    ["Timers", [h("ul", { class: "timers" }, ...said.timers.map(timer))]],
+    ["Time until each timer fires", [h("ul", { class: "timers" }, ...details.timers.map(timer))]],
     [
-      `Stored entries${health(said.health)}`,
+      `Stored entries${health(details.health)}`,
       [
         h(
           "dl",
           { class: "facts" },
-          ...Object.entries(said.queue).map(([name, n]) =>
+          ...Object.entries(details.queue).map(([name, n]) =>
             h("div", {}, h("dt", {}, name.replaceAll("_", " ")), h("dd", {}, String(n))),
           ),
         ),
       ],
     ],
-    [`Last ${count(said.packets.length, "packet")}`, [h("ol", { class: "packets" }, ...said.packets.map(packet))]],
+    [`Last ${count(details.packets.length, "packet")}`, [h("ol", { class: "packets" }, ...details.packets.map(packet))]],
   ]);
   parts.forEach(([title, content], i) => {
-    const [summary, body] = into.children[i].children;
+    const [summary, body] = container.children[i].children;
     say(summary, title);
     body.setAttribute("aria-label", title);
-    const at = body.scrollTop;
+    const scrollTop = body.scrollTop;
     body.replaceChildren(...content);
-    body.scrollTop = at;
+    body.scrollTop = scrollTop;
   });
 }
 
-/** @param {unknown} health Lifeguard's score: 0 is well. */
+/** @param {unknown} health Lifeguard's local health score, where 0 is healthy. */
 function health(health) {
   return typeof health === "number" ? `; local health ${health}` : "";
 }
@@ -73,15 +73,15 @@ function member({ name, status, incarnation, since_ms }) {
     h("th", { scope: "row" }, name),
     h("td", {}, h("span", { class: `says ${status}` }, status)),
     h("td", { class: "number", title: "incarnation" }, `i${incarnation}`),
-    h("td", { class: "number" }, duration(since_ms)),
+    h("td", { class: "number", title: "time in this status" }, `for ${duration(since_ms)}`),
   );
 }
 
 /** @param {{name: string, in_ms: number}} timer */
 function timer({ name, in_ms }) {
   const meter = h("progress", {
-    max: LONGEST_MS,
-    value: Math.max(0, Math.min(LONGEST_MS, in_ms)),
+    max: TIMER_SCALE_MS,
+    value: Math.max(0, Math.min(TIMER_SCALE_MS, in_ms)),
     "aria-label": `${name} in ${duration(in_ms)}`,
   });
   return h("li", {}, h("span", {}, name), meter, h("span", { class: "number" }, duration(in_ms)));
@@ -89,11 +89,11 @@ function timer({ name, in_ms }) {
 
 /** @param {Decoded} packet */
 function packet({ at_ms, dir, peer, bytes: size, sealed, messages }) {
-  const way = dir === "in" ? "←" : "→";
+  const arrow = dir === "in" ? "←" : "→";
   const head = h(
     "p",
     {},
-    h("span", { class: `way ${dir}` }, `${way} ${peer}`),
+    h("span", { class: `way ${dir}` }, `${arrow} ${peer}`),
     h("span", { class: "soft" }, `${clockTime(at_ms)} · ${bytes(size)}${sealed ? " · encrypted" : ""}`),
   );
   return h("li", {}, head, ...messages.map((message) => h("code", {}, message)));

@@ -1,4 +1,4 @@
-// What the shapes and colours mean.
+// The legend of the cluster view.
 
 import { h, s } from "./dom.js";
 
@@ -18,10 +18,10 @@ const PACKETS = [
   ["event", "event", "M8 2L14 8L8 14L2 8z"],
 ];
 
-/** A folded list: the picture is larger without it. */
+/** Creates the legend. It starts collapsed on narrow screens, where it would cover the nodes. */
 export function legend() {
-  const list = (/** @type {string} */ title, /** @type {string} */ of, /** @type {Entry[]} */ entries) =>
-    h("ul", { "aria-label": title, class: of }, ...entries.map(([label, kind, path]) => entry(label, kind, path)));
+  const list = (/** @type {string} */ title, /** @type {string} */ className, /** @type {Entry[]} */ entries) =>
+    h("ul", { "aria-label": title, class: className }, ...entries.map(([label, kind, path]) => entry(label, kind, path)));
   const ring = h("p", {}, "A node's shape shows its most common status among peers; its ring shows each status's share.");
   const average = "Numbers: the node's value below its name, its copy of the average inside.";
   return h(

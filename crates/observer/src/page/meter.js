@@ -1,13 +1,14 @@
-// How much script a frame costs: all that runs between two frames, as the browser's own measure `script`.
+// Measures the script time of each frame, and publishes it through the Performance API as the measure `script`.
 
-/** Measures that the browser keeps for us: ten seconds. */
-const KEPT = 600;
+/** The number of measures after which they are cleared: ten seconds at 60 frames per second. */
+const MAX_MEASURES = 600;
 
 export class Meter {
   #spent = 0;
   #frames = 0;
 
   /**
+   * Runs `work`, and adds its duration to the current frame.
    * @template T
    * @param {() => T} work
    * @returns {T}
@@ -21,10 +22,10 @@ export class Meter {
     }
   }
 
-  /** A frame is drawn. */
+  /** Ends the current frame and records its measure. */
   frame() {
     this.#frames += 1;
-    if (this.#frames % KEPT === 0) performance.clearMeasures("script");
+    if (this.#frames % MAX_MEASURES === 0) performance.clearMeasures("script");
     performance.measure("script", { start: performance.now() - this.#spent, duration: this.#spent });
     this.#spent = 0;
   }

@@ -1,15 +1,15 @@
-// The cluster at one moment: who is there, what each thinks of each, who has which event.
+// The state of the cluster at one time: its nodes, their membership views, and the nodes that have each event.
 //
-// The only place where an item of the stream changes something. A row is copied before it is first written, so that a
-// copy of a moment costs one entry per observer and keeps what it showed.
+// Stream items change the state only here. Views are copied on write, so copying a moment costs one entry per observer,
+// and later changes do not affect the copy.
 
 /** @import {Infection, Item, Kept, Node, Picture, Row, Rumor, Status} from "./types.js" */
 
-/** Events that are remembered; the server keeps as many. */
+/** The maximum number of events, which matches the server's limit. */
 const MAX_EVENTS = 64;
 
-/** What a kind of item says about the member that it names. */
-const SAYS = /** @type {Record<string, Status>} */ ({
+/** The member status that each kind of stream item reports. */
+const STATUS_BY_KIND = /** @type {Record<string, Status>} */ ({
   up: "alive",
   refuted: "alive",
   suspect: "suspect",
@@ -20,14 +20,14 @@ const SAYS = /** @type {Record<string, Status>} */ ({
 export class Moment {
   at = 0;
   loss = 0;
-  /** Nodes know their neighbours alone. */
+  /** Whether the cluster uses partial membership. */
   partial = false;
   /** @type {Map<string, Node>} */
   nodes = new Map();
   /** @type {Map<string, Row>} By observer. */
   views = new Map();
-  /** Rows that no other moment shows. @type {WeakSet<Row>} */
-  #own = new WeakSet();
+  /** The rows that are not shared with a copy, and so can be changed in place. @type {WeakSet<Row>} */
+  #ownedRows = new WeakSet();
   /** @type {Map<string, Rumor>} Oldest first. */
   events = new Map();
   /** @type {Map<string, Map<string, Infection>>} By event, then by node. */
@@ -56,10 +56,10 @@ export class Moment {
     return moment;
   }
 
-  /** One that changes on its own. */
+  /** Returns an independent copy. */
   copy() {
     const copy = new Moment();
-    this.#own = new WeakSet();
+    this.#ownedRows = new WeakSet();
     copy.at = this.at;
     copy.loss = this.loss;
     copy.partial = this.partial;
@@ -72,65 +72,65 @@ export class Moment {
   }
 
   /**
-   * Forgets what came after `at`, as far as it says when it came: events and who has them.
+   * Undoes the events, deliveries and removals after `at`. Membership cannot be rewound.
    * @param {number} at
    */
   rewind(at) {
     for (const { id, at_ms } of this.events.values()) if (at_ms > at) this.events.delete(id);
-    for (const [id, known] of this.infections) {
-      const then = [...known].filter(([, { at_ms }]) => at_ms <= at);
-      const infective = (/** @type {Infection} */ one) =>
+    for (const [id, existing] of this.infections) {
+      const earlier = [...existing].filter(([, { at_ms }]) => at_ms <= at);
+      const asOfThen = (/** @type {Infection} */ one) =>
         (one.removed_ms ?? Infinity) > at ? { ...one, state: /** @type {const} */ ("infective") } : one;
-      this.infections.set(id, new Map(then.map(([node, infection]) => [node, infective(infection)])));
+      this.infections.set(id, new Map(earlier.map(([node, infection]) => [node, asOfThen(infection)])));
     }
   }
 
   /** @param {Item} item */
   apply(item) {
     this.at = Math.max(this.at, item.at_ms);
-    if (item.member && item.at && SAYS[item.kind]) this.#opinion(item);
-    else if (item.kind === "event" && item.id) this.#infect(item);
-    else if (item.kind === "infection" && item.id) this.#remove(item);
-    else if (item.kind === "runs") this.#runs(item);
+    if (item.member && item.at && STATUS_BY_KIND[item.kind]) this.#applyStatus(item);
+    else if (item.kind === "event" && item.id) this.#applyDelivery(item);
+    else if (item.kind === "infection" && item.id) this.#applyRemoval(item);
+    else if (item.kind === "runs") this.#applyRunState(item);
     else if (item.kind === "loss") this.loss = item.percent ?? 0;
     else if (item.kind === "kept") this.kept = item.kept ?? [];
   }
 
   /** @param {Item} item */
-  #opinion({ kind, at, at_ms, member, by }) {
+  #applyStatus({ kind, at, at_ms, member, by }) {
     if (!member || !at) return;
     if (!this.nodes.has(member.name)) {
       const address = member.addresses[0] ?? "";
       this.nodes.set(member.name, { name: member.name, address, zone: member.tags.zone ?? null, watched: false, runs: "runs" });
     }
-    const row = this.#row(at);
-    // Nobody's neighbour for ever: who is another's now has not left the cluster.
+    const row = this.#writableRow(at);
+    // Under partial membership, "left" means that the member is no longer a neighbour. It may still be in the cluster.
     if (this.partial && kind === "left") {
       row.delete(member.name);
       return;
     }
     const before = row.get(member.name);
-    const status = SAYS[kind];
+    const status = STATUS_BY_KIND[kind];
     const accusers = status === "alive" || status === "left" ? null : by ? [by] : (before?.by ?? null);
     const since = before?.status === status ? before.since : at_ms;
     row.set(member.name, { status, incarnation: member.incarnation, since, by: accusers, phi: before?.phi ?? null });
   }
 
   /**
-   * An observer's row, to be written.
+   * Returns an observer's view for writing, and copies it first if it is shared.
    * @param {string} observer
    */
-  #row(observer) {
-    const known = this.views.get(observer);
-    if (known && this.#own.has(known)) return known;
-    const row = new Map(known);
-    this.#own.add(row);
+  #writableRow(observer) {
+    const existing = this.views.get(observer);
+    if (existing && this.#ownedRows.has(existing)) return existing;
+    const row = new Map(existing);
+    this.#ownedRows.add(row);
     this.views.set(observer, row);
     return row;
   }
 
   /** @param {Item} item */
-  #infect({ at, at_ms, id, name, payload, from, via, hop }) {
+  #applyDelivery({ at, at_ms, id, name, payload, from, via, hop }) {
     if (!id || !at) return;
     if (!this.events.has(id)) {
       this.events.set(id, { id, name: name ?? "", payload: payload ?? "", from: from ?? at, at_ms });
@@ -140,24 +140,24 @@ export class Moment {
         this.infections.delete(old);
       }
     }
-    const known = this.infections.get(id);
-    if (known?.has(at)) return;
-    this.infections.set(id, new Map(known).set(at, { node: at, via: via ?? null, hop: hop ?? 0, at_ms, state: "infective" }));
+    const existing = this.infections.get(id);
+    if (existing?.has(at)) return;
+    this.infections.set(id, new Map(existing).set(at, { node: at, via: via ?? null, hop: hop ?? 0, at_ms, state: "infective" }));
   }
 
   /** @param {Item} item */
-  #remove({ at, at_ms, id, state }) {
-    const known = id === undefined ? undefined : this.infections.get(id);
-    const infection = at === undefined ? undefined : known?.get(at);
-    if (!id || !known || infection?.state !== "infective" || state !== "removed") return;
-    this.infections.set(id, new Map(known).set(infection.node, { ...infection, state: "removed", removed_ms: at_ms }));
+  #applyRemoval({ at, at_ms, id, state }) {
+    const existing = id === undefined ? undefined : this.infections.get(id);
+    const infection = at === undefined ? undefined : existing?.get(at);
+    if (!id || !existing || infection?.state !== "infective" || state !== "removed") return;
+    this.infections.set(id, new Map(existing).set(infection.node, { ...infection, state: "removed", removed_ms: at_ms }));
   }
 
   /** @param {Item} item */
-  #runs({ node, runs }) {
-    const known = node === undefined ? undefined : this.nodes.get(node);
-    if (!known || !runs) return;
-    this.nodes.set(known.name, { ...known, runs });
-    if (runs === "stopped" || runs === "paused") this.views.delete(known.name);
+  #applyRunState({ node, runs }) {
+    const existing = node === undefined ? undefined : this.nodes.get(node);
+    if (!existing || !runs) return;
+    this.nodes.set(existing.name, { ...existing, runs });
+    if (runs === "stopped" || runs === "paused") this.views.delete(existing.name);
   }
 }

@@ -1,5 +1,5 @@
-// The notation of an exchange: `node:generation:version` for what is known or wanted, `node:generation key=value:version`
-// for news, as the trace prints them.
+// Parses the trace notation of an exchange: `node:generation:version` for a digest or a request, and
+// `node:generation key=value:version` for an update.
 
 /** @import {Exchange} from "./types.js" */
 
@@ -11,12 +11,12 @@
  * @returns {Lines}
  */
 export function read({ syn, ack, ack2 }) {
-  const answered = ack.map(line);
+  const ackLines = ack.map(parseLine);
   return {
-    syn: syn.map(line),
-    wants: answered.filter(({ news }) => !news),
-    ack: answered.filter(({ news }) => news),
-    ack2: ack2.map(line),
+    syn: syn.map(parseLine),
+    wants: ackLines.filter(({ news }) => !news),
+    ack: ackLines.filter(({ news }) => news),
+    ack2: ack2.map(parseLine),
   };
 }
 
@@ -24,7 +24,7 @@ export function read({ syn, ack, ack2 }) {
  * @param {string} text
  * @returns {Line}
  */
-function line(text) {
+function parseLine(text) {
   const [word, ...words] = text.split(" ");
   const digest = /^(.+):(\d+):(\d+)$/.exec(word);
   if (digest) return { node: digest[1], generation: digest[2], version: digest[3], more: [], text, news: false };
@@ -32,7 +32,7 @@ function line(text) {
   /** @type {string[]} */
   const more = [];
   for (const word of words) {
-    // A value may hold blanks: what is no `key=` goes on with it.
+    // A value may contain spaces, so a word that does not start a new entry continues the previous one.
     if (more.length === 0 || word.includes("=") || /^heartbeat:\d+$|^shutdown$|^removed$/.test(word)) more.push(word);
     else more[more.length - 1] += ` ${word}`;
   }
@@ -40,7 +40,7 @@ function line(text) {
 }
 
 /**
- * The nodes about which the two differed.
+ * Returns the nodes whose state differed between the two peers.
  * @param {Lines} lines
  */
 export function differing({ wants, ack, ack2 }) {

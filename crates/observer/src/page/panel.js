@@ -1,4 +1,4 @@
-// What one node is, knows and plans; in the demo also what can be done to it.
+// The panel of the selected node: its status and details and, in the demo, the fault injection buttons.
 
 import { actions } from "./actions.js";
 import { STATUSES } from "./consensus.js";
@@ -9,39 +9,39 @@ import { duration, figure } from "./words.js";
 /** @import {Inside} from "./types.js" */
 /** @import {World} from "./world.js" */
 
-/** How often a node that is open is asked. */
-const ASK_MS = 1_000;
+/** The interval at which the selected node's details are fetched. */
+const POLL_MS = 1_000;
 
 export class Panel {
   #world;
   #panel = byId("panel");
   #side = byId("side");
-  #left;
+  #onClose;
   #title = h("h2", {});
   #facts = h("dl", { class: "facts" });
   #actions = h("div", { class: "actions" });
-  #inside = h("div", { class: "inside" });
+  #details = h("div", { class: "inside" });
   /** @type {string | null} */
-  #open = null;
-  #asked = 0;
-  #shown = "";
+  #openNode = null;
+  #polledAt = 0;
+  #rendered = "";
 
   /**
    * @param {World} world
-   * @param {(name: string | null) => void} left Told which node was closed.
+   * @param {(name: string | null) => void} onClose Called with the node whose panel was closed.
    */
-  constructor(world, left) {
+  constructor(world, onClose) {
     this.#world = world;
-    this.#left = left;
+    this.#onClose = onClose;
     const close = h("button", { type: "button", class: "quiet close", "aria-label": "Close", click: () => this.close() }, "✕");
-    this.#panel.append(h("header", {}, this.#title, close), this.#facts, this.#actions, this.#inside);
+    this.#panel.append(h("header", {}, this.#title, close), this.#facts, this.#actions, this.#details);
   }
 
   close() {
     const { node } = this.#world;
     if (!node) return;
     this.#world.chooseNode(null);
-    this.#left(node);
+    this.#onClose(node);
   }
 
   update() {
@@ -50,69 +50,69 @@ export class Panel {
     this.#panel.hidden = !node;
     this.#side.classList.toggle("behind", !!node);
     if (!node) {
-      this.#open = null;
+      this.#openNode = null;
       return;
     }
-    if (this.#open !== node.name) this.#begin(node.name);
-    const shown = JSON.stringify([node, this.#world.seen(node.name), this.#world.demo]);
-    if (shown !== this.#shown) {
-      this.#shown = shown;
+    if (this.#openNode !== node.name) this.#openPanel(node.name);
+    const rendered = JSON.stringify([node, this.#world.seen(node.name), this.#world.demo]);
+    if (rendered !== this.#rendered) {
+      this.#rendered = rendered;
       this.#actions.replaceChildren(
-        ...(this.#world.demo ? actions(node, this.#world, () => (this.#asked = performance.now())) : []),
+        ...(this.#world.demo ? actions(node, this.#world, () => (this.#polledAt = performance.now())) : []),
       );
     }
-    this.#state();
+    this.#updateFacts();
   }
 
   frame() {
-    if (!this.#open || performance.now() - this.#asked < ASK_MS) return;
-    this.#asked = performance.now();
-    const runs = this.#world.latest.nodes.get(this.#open)?.runs;
-    if (runs === "stopped" || runs === "paused") inside(this.#inside, null, this.#world);
-    else this.#ask(this.#open);
-    this.#state();
+    if (!this.#openNode || performance.now() - this.#polledAt < POLL_MS) return;
+    this.#polledAt = performance.now();
+    const runs = this.#world.latest.nodes.get(this.#openNode)?.runs;
+    if (runs === "stopped" || runs === "paused") inside(this.#details, null, this.#world);
+    else this.#loadDetails(this.#openNode);
+    this.#updateFacts();
   }
 
   /** @param {string} name */
-  #begin(name) {
-    this.#open = name;
-    this.#asked = 0;
+  #openPanel(name) {
+    this.#openNode = name;
+    this.#polledAt = 0;
     say(this.#title, name);
-    this.#inside.replaceChildren();
+    this.#details.replaceChildren();
     this.#panel.scrollTop = 0;
   }
 
-  /** How the others see it. */
-  #state() {
-    const node = this.#open ? this.#world.moment.nodes.get(this.#open) : undefined;
+  /** Updates the node's status among its peers, its address and its gauges. */
+  #updateFacts() {
+    const node = this.#openNode ? this.#world.moment.nodes.get(this.#openNode) : undefined;
     if (!node) return;
     const seen = this.#world.seen(node.name);
-    const opinions = STATUSES.filter((status) => seen.by[status] > 0).map((status) =>
+    const statuses = STATUSES.filter((status) => seen.by[status] > 0).map((status) =>
       h("span", { class: `says ${status}` }, `${status} ${seen.by[status]}`),
     );
     const facts = /** @type {[string, (string | Element)[]][]} */ ([
-      ["Seen by peers as", opinions.length > 0 ? opinions : ["unknown"]],
+      ["Seen by peers as", statuses.length > 0 ? statuses : ["unknown"]],
       ["In this state for", [duration(this.#world.clock.shown - seen.since)]],
       ["Incarnation", [String(seen.incarnation)]],
       ["Address", [node.address]],
     ]);
     for (const { number, group, nodes } of this.#world.moment.kept) {
       const { own = null, average = null } = nodes[node.name] ?? {};
-      const said = [own !== null && figure(own), average !== null && `cluster average ${figure(average)}`];
-      facts.push([[number, group].filter(Boolean).join(" of "), [said.filter(Boolean).join(", ") || "no value"]]);
+      const content = [own !== null && figure(own), average !== null && `cluster average ${figure(average)}`];
+      facts.push([[number, group].filter(Boolean).join(" of "), [content.filter(Boolean).join(", ") || "no value"]]);
     }
     if (node.zone) facts.push(["Zone", [node.zone]]);
     if (node.runs !== "runs") facts.push(["Actual state", [node.runs === "cut" ? "partitioned" : node.runs]]);
     if (seen.accusers.length > 0) facts.push(["Suspected by", [seen.accusers.join(", ")]]);
-    this.#facts.replaceChildren(...facts.map(([what, is]) => h("div", {}, h("dt", {}, what), h("dd", {}, ...is))));
+    this.#facts.replaceChildren(...facts.map(([term, values]) => h("div", {}, h("dt", {}, term), h("dd", {}, ...values))));
   }
 
   /** @param {string} name */
-  async #ask(name) {
-    const none = { ok: false, json: async () => null };
-    const answer = await fetch(`/v1/nodes/${encodeURIComponent(name)}`).catch(() => none);
-    if (this.#open !== name) return;
-    const said = answer.ok ? /** @type {Inside} */ (await answer.json()) : null;
-    inside(this.#inside, said, this.#world);
+  async #loadDetails(name) {
+    const failure = { ok: false, json: async () => null };
+    const response = await fetch(`/v1/nodes/${encodeURIComponent(name)}`).catch(() => failure);
+    if (this.#openNode !== name) return;
+    const content = response.ok ? /** @type {Inside} */ (await response.json()) : null;
+    inside(this.#details, content, this.#world);
   }
 }

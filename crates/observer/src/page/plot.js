@@ -1,4 +1,4 @@
-// One chart of several above each other: they share the axis of time and the line of the time that is shown.
+// A time series chart. Stacked charts share their time axis, and a cursor that marks the displayed time.
 
 import { h, s, say, set } from "./dom.js";
 
@@ -18,16 +18,16 @@ export class Plot {
   #grid = s("g", { class: "axis" });
   #curves = s("g", {});
   #cursor = s("line", { class: "cursor", y1: TOP, y2: HEIGHT - BOTTOM });
-  #at = (/** @type {number} */ _at) => NaN;
+  #cursorX = (/** @type {number} */ _at) => NaN;
   element = h("figure", { class: "chart" }, this.#title, this.#svg);
 
-  /** @param {(share: number) => void} look Told where somebody points: 0 is the start of the axis, 1 its end. */
-  constructor(look) {
+  /** @param {(share: number) => void} onSeek Called on a click or drag, with a position from 0 to 1 along the time axis. */
+  constructor(onSeek) {
     this.#svg.append(this.#grid, this.#curves, this.#cursor);
     const point = (/** @type {PointerEvent} */ event) => {
       if (event.buttons !== 1) return;
       const { left, width } = this.#svg.getBoundingClientRect();
-      look(Math.min(1, Math.max(0, (event.clientX - left - LEFT) / (width - LEFT - RIGHT))));
+      onSeek(Math.min(1, Math.max(0, (event.clientX - left - LEFT) / (width - LEFT - RIGHT))));
     };
     this.#svg.addEventListener("pointerdown", point);
     this.#svg.addEventListener("pointermove", point);
@@ -36,9 +36,9 @@ export class Plot {
   /**
    * @param {{title: string, curves: Curve[], from: number, to: number, shown: number, unit: (y: number) => string, time: (at: number) => string, most?: number}} what
    */
-  draw({ title, curves, from, to, shown, unit, time, most }) {
+  draw({ title, curves, from, to, shown, unit, time, most: max }) {
     const width = this.element.clientWidth || 800;
-    const top = most ?? nice(Math.max(1, ...curves.flatMap(({ series }) => series.map(([, y]) => y))));
+    const top = max ?? roundUp(Math.max(1, ...curves.flatMap(({ series }) => series.map(([, y]) => y))));
     const x = (/** @type {number} */ at) => LEFT + ((at - from) / (to - from)) * (width - LEFT - RIGHT);
     const y = (/** @type {number} */ value) => HEIGHT - BOTTOM - (value / top) * (HEIGHT - BOTTOM - TOP);
     say(this.#title, title);
@@ -51,7 +51,7 @@ export class Plot {
     this.#axes(width, x, y, top, from, to, unit, time);
     this.#curves.replaceChildren(
       ...curves.flatMap(({ name, series, fill }) => {
-        const points = clipped(series, from, to).map(([at, value]) => `${x(at).toFixed(1)} ${y(value).toFixed(1)}`);
+        const points = clip(series, from, to).map(([at, value]) => `${x(at).toFixed(1)} ${y(value).toFixed(1)}`);
         if (points.length < 2) return [];
         const line = s("path", { class: `curve ${name}`, d: `M${points.join("L")}` });
         const [first, last] = [points[0], points[points.length - 1]].map((point) => point.split(" ")[0]);
@@ -59,16 +59,16 @@ export class Plot {
         return fill ? [area, line] : [line];
       }),
     );
-    this.#at = (at) => (at >= from && at <= to ? x(at) : NaN);
+    this.#cursorX = (at) => (at >= from && at <= to ? x(at) : NaN);
     this.show(shown);
   }
 
   /**
-   * Moves the line of the time that is shown, and draws nothing else.
+   * Moves the cursor to the displayed time, without redrawing the chart.
    * @param {number} shown
    */
   show(shown) {
-    const at = this.#at(shown);
+    const at = this.#cursorX(shown);
     set(this.#cursor, "visibility", Number.isNaN(at) ? "hidden" : null);
     if (!Number.isNaN(at)) for (const side of ["x1", "x2"]) set(this.#cursor, side, at.toFixed(1));
   }
@@ -95,11 +95,11 @@ export class Plot {
 }
 
 /**
- * What lies between, cut off at either end on the line to the next point.
+ * Returns the part of a series between `from` and `to`, with linearly interpolated points at both ends.
  * @param {Series} series @param {number} from @param {number} to
  * @returns {Series}
  */
-function clipped(series, from, to) {
+function clip(series, from, to) {
   const inside = series.filter(([at]) => at >= from && at <= to);
   const at = (/** @type {number} */ edge) => {
     const next = series.findIndex(([at]) => at > edge);
@@ -110,8 +110,8 @@ function clipped(series, from, to) {
   return [...at(from), ...inside, ...at(to)];
 }
 
-/** The next 1, 2, 4, 6 or 8 times a power of ten. @param {number} n */
-function nice(n) {
+/** Rounds up to 1, 2, 4, 6 or 8 times a power of ten. @param {number} n */
+function roundUp(n) {
   const power = 10 ** Math.floor(Math.log10(n));
   return power * ([1, 2, 4, 6, 8, 10].find((step) => n <= step * power) ?? 10);
 }

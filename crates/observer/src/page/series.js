@@ -1,39 +1,39 @@
-// Numbers over time, found in what happened.
+// Derives the time series that the charts show.
 
 /** @import {Infection} from "./types.js" */
 
 /** @typedef {[at: number, y: number][]} Series */
 
 /**
- * Susceptible, infective and removed nodes of an event, and the logistic curve through its start and its half.
+ * Returns an event's susceptible, infective and removed nodes over time, and a logistic curve fitted to its deliveries.
  * @param {Infection[]} infections
- * @param {number} of All nodes that it is for.
- * @param {number} until The last level is held until then.
+ * @param {number} of The number of nodes that can receive the event.
+ * @param {number} until The time to which the last values are extended.
  */
 export function sir(infections, of, until) {
   /** @type {[at: number, s: number, i: number, r: number][]} */
   const changes = [];
   for (const { at_ms, state, removed_ms } of infections) {
     changes.push([at_ms, -1, 1, 0]);
-    // One that was over before we came: nobody knows when it was.
+    // A removal can be plotted only if its time is known.
     if (state === "removed" && removed_ms !== undefined) changes.push([removed_ms, 0, -1, 1]);
   }
   changes.sort((a, b) => a[0] - b[0]);
-  let now = [of, 0, 0];
+  let levels = [of, 0, 0];
   const series = /** @type {Series[]} */ ([[], [], []]);
   for (const [at, ...change] of changes) {
-    // A step, not a slope.
-    series.forEach((one, i) => one.push([at, now[i]], [at, now[i] + change[i]]));
-    now = now.map((n, i) => n + change[i]);
+    // Two points at the same time draw a step.
+    series.forEach((item, i) => item.push([at, levels[i]], [at, levels[i] + change[i]]));
+    levels = levels.map((n, i) => n + change[i]);
   }
   const last = changes.at(-1)?.[0];
-  if (last !== undefined && last < until) series.forEach((one, i) => one.push([until, now[i]]));
+  if (last !== undefined && last < until) series.forEach((item, i) => item.push([until, levels[i]]));
   return { s: series[0], i: series[1], r: series[2], logistic: logistic(infections.map(({ at_ms }) => at_ms), of) };
 }
 
 /**
- * `n / (1 + (n - 1) e^(-rt))`, whose one parameter is the rate at which half of all are reached when they were.
- * @param {number[]} reached When each was, in milliseconds.
+ * Fits `n / (1 + (n - 1) e^(-rt))`, choosing the rate `r` so that the curve reaches half of the nodes when the event did.
+ * @param {number[]} reached The time of each delivery, in milliseconds.
  * @param {number} of
  * @returns {{rate: number, curve: Series} | null} The rate is per second.
  */
@@ -51,18 +51,18 @@ export function logistic(reached, of) {
 }
 
 /**
- * What was counted over the last second, as a step.
+ * Converts per-second counts into a step series. Each count covers the second before its timestamp.
  * @template {string} K
- * @param {({at_ms: number} & Record<K, number>)[]} counts By time.
- * @param {K} what
+ * @param {({at_ms: number} & Record<K, number>)[]} counts Oldest first.
+ * @param {K} field
  * @returns {Series}
  */
-export function steps(counts, what) {
+export function steps(counts, field) {
   return counts.flatMap(
-    (one) =>
+    (item) =>
       /** @type {Series} */ ([
-        [one.at_ms - 1_000, one[what]],
-        [one.at_ms, one[what]],
+        [item.at_ms - 1_000, item[field]],
+        [item.at_ms, item[field]],
       ]),
   );
 }

@@ -1,30 +1,30 @@
-// Light or dark: as the system has it, until the switch says otherwise.
+// The light or dark theme. It follows the system's setting until the user overrides it.
 
 import { byId, say, set } from "./dom.js";
 import { refreshInk } from "./ink.js";
 
 const system = window.matchMedia("(prefers-color-scheme: dark)");
 
-/** @param {() => void} changed */
-export function startTheme(changed) {
+/** @param {() => void} onChange */
+export function startTheme(onChange) {
   const button = byId("theme");
-  const chosen = () => document.documentElement.dataset.theme;
-  const dark = () => (chosen() ? chosen() === "dark" : system.matches);
-  const show = () => {
-    say(button, dark() ? "☀" : "☾");
-    set(button, "aria-label", dark() ? "Light theme" : "Dark theme");
-    set(button, "title", dark() ? "Light theme" : "Dark theme");
+  const override = () => document.documentElement.dataset.theme;
+  const isDark = () => (override() ? override() === "dark" : system.matches);
+  const apply = () => {
+    say(button, isDark() ? "☀" : "☾");
+    set(button, "aria-label", isDark() ? "Light theme" : "Dark theme");
+    set(button, "title", isDark() ? "Light theme" : "Dark theme");
     refreshInk();
-    changed();
+    onChange();
   };
   const stored = localStorage.getItem("theme");
   if (stored) document.documentElement.dataset.theme = stored;
   button.addEventListener("click", () => {
-    const next = dark() ? "light" : "dark";
+    const next = isDark() ? "light" : "dark";
     document.documentElement.dataset.theme = next;
     localStorage.setItem("theme", next);
-    show();
+    apply();
   });
-  system.addEventListener("change", show);
-  show();
+  system.addEventListener("change", apply);
+  apply();
 }

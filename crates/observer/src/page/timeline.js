@@ -1,4 +1,4 @@
-// The last five minutes as a line: scrub it and the cluster is shown as it was.
+// The timeline: a slider over the last five minutes, with controls for replay.
 
 import { byId, h, say, set } from "./dom.js";
 import { SPAN_MS } from "./history.js";
@@ -33,7 +33,7 @@ export class Timeline {
     "aria-label": "Displayed time, relative to now",
   });
   #track = h("div", { class: "track" }, this.#canvas, this.#range);
-  #drawn = 0;
+  #drawnAt = 0;
 
   /** @param {World} world */
   constructor(world) {
@@ -62,11 +62,11 @@ export class Timeline {
   }
 
   frame() {
-    if (performance.now() - this.#drawn > 500) this.#draw();
+    if (performance.now() - this.#drawnAt > 500) this.#draw();
   }
 
   #draw() {
-    this.#drawn = performance.now();
+    this.#drawnAt = performance.now();
     const { clock } = this.#world;
     const playing = !clock.live && clock.speed > 0;
     set(this.#live, "aria-pressed", String(clock.live));
@@ -79,25 +79,25 @@ export class Timeline {
     const text = clock.live ? clockTime(clock.shown) : `${clockTime(clock.shown)}, ${duration(back)} ago`;
     say(this.#time, this.#world.known ? text : "");
     set(this.#range, "aria-valuetext", clock.live ? "now" : `${duration(back)} ago`);
-    this.#sketch();
+    this.#drawTrack();
   }
 
-  /** Packets a second, and marks where something happened. */
-  #sketch() {
+  /** Draws the packet rate, and markers for events, suspicions and deaths. */
+  #drawTrack() {
     const { clock, history } = this.#world;
     const width = this.#track.clientWidth;
     const context = sharpen(this.#canvas, width, HEIGHT);
     const x = (/** @type {number} */ at) => width * (1 - (clock.now - at) / SPAN_MS);
-    const most = Math.max(1, ...history.traffic.map(({ packets }) => packets));
+    const maxPackets = Math.max(1, ...history.traffic.map(({ packets }) => packets));
     context.fillStyle = ink("line");
     const bar = (width * 1_000) / SPAN_MS;
     for (const { at_ms, packets } of history.traffic) {
-      const height = (packets / most) * (HEIGHT - 12);
+      const height = (packets / maxPackets) * (HEIGHT - 12);
       context.fillRect(x(at_ms) - bar, HEIGHT - 4 - height, bar + 0.5, height);
     }
     let last = -1;
     for (const item of history.items) {
-      const of =
+      const marker =
         item.kind === "event" && item.via === null
           ? "event"
           : item.kind === "dead"
@@ -106,10 +106,10 @@ export class Timeline {
               ? "suspect"
               : null;
       const at = Math.round(x(item.at_ms));
-      if (!of || (at === last && of !== "event")) continue;
+      if (!marker || (at === last && marker !== "event")) continue;
       last = at;
-      context.fillStyle = ink(of);
-      if (of === "event") context.fillRect(at - 1, 2, 2, HEIGHT - 6);
+      context.fillStyle = ink(marker);
+      if (marker === "event") context.fillRect(at - 1, 2, 2, HEIGHT - 6);
       else context.fillRect(at - 1, 2, 2, 7);
     }
   }

@@ -1,4 +1,4 @@
-// Packets under way, as dots whose colour and shape say their kind.
+// Draws packets in flight as dots, whose colour and shape indicate their kind.
 
 import { after } from "./history.js";
 import { ink } from "./ink.js";
@@ -6,23 +6,23 @@ import { ink } from "./ink.js";
 /** @import {Layout} from "./layout.js" */
 /** @import {Packet} from "./types.js" */
 
-/** A dot takes so long from node to node; a packet itself less than a millisecond on loopback. */
+/** The duration of a dot's animation. The packet itself takes less than a millisecond on loopback. */
 export const FLIGHT_MS = 650;
-/** Dots at once: more is fog. */
+/** The maximum number of dots at a time. More would obscure the nodes. */
 const MAX_DOTS = 240;
 
 /** @typedef {"event" | "state" | "swim" | "other"} Kind */
 
-/** Ride along on any packet that has room. */
-const RIDERS = /\.(digest|sum)$/;
+/** Messages that are piggybacked on any packet with free space, and so do not indicate its kind. */
+const PIGGYBACKED = /\.(digest|sum)$/;
 
 /**
- * What a packet is for: what is rare in it names it.
+ * Classifies a packet by the rarest protocol among its messages.
  * @param {Packet} packet
  * @returns {Kind}
  */
 export function kind({ messages }) {
-  const parts = new Set(messages.filter((message) => !RIDERS.test(message)).map((message) => message.split(".")[0]));
+  const parts = new Set(messages.filter((message) => !PIGGYBACKED.test(message)).map((message) => message.split(".")[0]));
   if (parts.has("event") || parts.has("events")) return "event";
   if (parts.has("state")) return "state";
   return parts.has("swim") || parts.has("hyparview") ? "swim" : "other";
@@ -30,10 +30,10 @@ export function kind({ messages }) {
 
 /**
  * @param {CanvasRenderingContext2D} context
- * @param {Packet[]} packets By time.
+ * @param {Packet[]} packets Oldest first.
  * @param {Layout} layout
- * @param {number} at The time that is shown.
- * @param {number} flight How long a dot takes, on the clock that is shown.
+ * @param {number} at The displayed time.
+ * @param {number} flight The duration of a dot's animation, in displayed time.
  */
 export function drawPackets(context, packets, layout, at, flight) {
   const [from, to] = [after(packets, at - flight), after(packets, at)];
@@ -41,13 +41,13 @@ export function drawPackets(context, packets, layout, at, flight) {
     const packet = packets[i];
     const [a, b] = [layout.spots.get(packet.from), layout.spots.get(packet.to)];
     if (!a || !b) continue;
-    const gone = (at - packet.at_ms) / flight;
-    const eased = gone * gone * (3 - 2 * gone);
-    context.globalAlpha = Math.min(1, 8 * gone, 5 * (1 - gone)) * 0.9;
-    const what = kind(packet);
-    context.fillStyle = ink(what);
+    const progress = (at - packet.at_ms) / flight;
+    const eased = progress * progress * (3 - 2 * progress);
+    context.globalAlpha = Math.min(1, 8 * progress, 5 * (1 - progress)) * 0.9;
+    const packetKind = kind(packet);
+    context.fillStyle = ink(packetKind);
     context.beginPath();
-    dot(context, what, a.x + (b.x - a.x) * eased, a.y + (b.y - a.y) * eased);
+    traceDot(context, packetKind, a.x + (b.x - a.x) * eased, a.y + (b.y - a.y) * eased);
     context.fill();
   }
   context.globalAlpha = 1;
@@ -55,16 +55,16 @@ export function drawPackets(context, packets, layout, at, flight) {
 
 /**
  * @param {CanvasRenderingContext2D} context
- * @param {Kind} what
+ * @param {Kind} packetKind
  * @param {number} x
  * @param {number} y
  */
-function dot(context, what, x, y) {
-  if (what === "state") context.rect(x - 2.7, y - 2.7, 5.4, 5.4);
-  else if (what === "event") {
+function traceDot(context, packetKind, x, y) {
+  if (packetKind === "state") context.rect(x - 2.7, y - 2.7, 5.4, 5.4);
+  else if (packetKind === "event") {
     context.moveTo(x, y - 4.6);
     context.lineTo(x + 4.6, y);
     context.lineTo(x, y + 4.6);
     context.lineTo(x - 4.6, y);
-  } else context.arc(x, y, what === "swim" ? 2.5 : 1.8, 0, 2 * Math.PI);
+  } else context.arc(x, y, packetKind === "swim" ? 2.5 : 1.8, 0, 2 * Math.PI);
 }

@@ -1,4 +1,4 @@
-// The infection tree of an event: who has it from whom, drawn as it grew.
+// Draws the infection tree of an event: an animated arrow to each node from the peer that sent it the event.
 
 import { ink } from "./ink.js";
 
@@ -6,30 +6,30 @@ import { ink } from "./ink.js";
 /** @import {Layout} from "./layout.js" */
 /** @import {Infection} from "./types.js" */
 
-/** A branch takes so long to grow; the message itself was faster. */
+/** The duration of a branch's animation. The message itself is much faster. */
 export const GROWTH_MS = 420;
-const DEEPEST = 4;
+const MAX_HOP_COLOUR = 4;
 
 /**
- * When a branch begins to grow: at its time, and when the branch before it is there. Seen hop by hop, though all of it
- * may have taken a millisecond.
+ * Returns when a branch's animation starts: at the delivery, but not before the previous hop's animation has ended. The
+ * tree thus grows hop by hop even if all deliveries took one millisecond.
  * @param {Infection} infection
- * @param {number} start When the event began.
- * @param {number} growth How long a branch grows, on the clock that is shown.
+ * @param {number} start The start of the event.
+ * @param {number} growth The duration of a branch's animation, in displayed time.
  */
-function begins({ at_ms, hop }, start, growth) {
+function branchStart({ at_ms, hop }, start, growth) {
   return Math.max(at_ms, start + (hop - 1) * growth);
 }
 
 /**
- * Whether the branch that brings an event to a node is there.
+ * Returns whether the animation has reached this node.
  * @param {Infection} infection
  * @param {number} start
- * @param {number} at The time that is shown.
+ * @param {number} at The displayed time.
  * @param {number} growth
  */
 export function arrived(infection, start, at, growth) {
-  return at >= (infection.via ? begins(infection, start, growth) + growth : infection.at_ms);
+  return at >= (infection.via ? branchStart(infection, start, growth) + growth : infection.at_ms);
 }
 
 /**
@@ -45,24 +45,24 @@ export function drawTree(context, infections, layout, start, at, growth) {
   context.lineCap = "round";
   for (const infection of infections) {
     const { node, via, hop } = infection;
-    const begin = begins(infection, start, growth);
+    const begin = branchStart(infection, start, growth);
     const [a, b] = [via ? layout.spots.get(via) : undefined, layout.spots.get(node)];
     if (!a || !b || at < begin) continue;
-    const grown = Math.min(1, (at - begin) / growth);
-    // Bent towards the middle, so that branches between neighbours are seen, too.
-    const between = { x: (a.x + b.x) / 2, y: (a.y + b.y) / 2 };
+    const progress = Math.min(1, (at - begin) / growth);
+    // Branches curve towards the centre, so that those between adjacent nodes are visible too.
+    const midpoint = { x: (a.x + b.x) / 2, y: (a.y + b.y) / 2 };
     const bend = Math.min(0.45, Math.hypot(a.x - b.x, a.y - b.y) / 450 + 0.06);
-    const c = { x: between.x + (middle.x - between.x) * bend, y: between.y + (middle.y - between.y) * bend };
-    const [root, tip] = trimmed(a, b, c, layout.radius * 1.5);
-    const branch = upTo(root, c, tip, grown);
-    context.strokeStyle = context.fillStyle = ink(/** @type {Ink} */ (`hop-${Math.min(hop, DEEPEST)}`));
+    const c = { x: midpoint.x + (middle.x - midpoint.x) * bend, y: midpoint.y + (middle.y - midpoint.y) * bend };
+    const [root, tip] = trimEnds(a, b, c, layout.radius * 1.5);
+    const branch = partialCurve(root, c, tip, progress);
+    context.strokeStyle = context.fillStyle = ink(/** @type {Ink} */ (`hop-${Math.min(hop, MAX_HOP_COLOUR)}`));
     context.lineWidth = Math.max(1.4, 3.4 - 0.55 * hop);
     context.globalAlpha = 0.92;
     context.beginPath();
     context.moveTo(root.x, root.y);
     context.quadraticCurveTo(branch.c.x, branch.c.y, branch.end.x, branch.end.y);
     context.stroke();
-    head(context, branch.c, branch.end, 5.5);
+    drawArrowhead(context, branch.c, branch.end, 5.5);
   }
   context.globalAlpha = 1;
 }
@@ -70,10 +70,10 @@ export function drawTree(context, infections, layout, start, at, growth) {
 /** @typedef {{x: number, y: number}} Point */
 
 /**
- * Ends at the rim of the nodes.
+ * Moves both ends of a curve towards its control point `c`, so that they lie on the rims of the nodes.
  * @param {Point} a @param {Point} b @param {Point} c @param {number} rim
  */
-function trimmed(a, b, c, rim) {
+function trimEnds(a, b, c, rim) {
   const toward = (/** @type {Point} */ p) => {
     const length = Math.hypot(c.x - p.x, c.y - p.y) || 1;
     return { x: p.x + ((c.x - p.x) * rim) / length, y: p.y + ((c.y - p.y) * rim) / length };
@@ -82,20 +82,20 @@ function trimmed(a, b, c, rim) {
 }
 
 /**
- * The first part of a quadratic curve, by de Casteljau's construction.
+ * Returns the control point and the end of a quadratic curve's part up to `t`, by de Casteljau's algorithm.
  * @param {Point} a @param {Point} c @param {Point} b @param {number} t
  */
-function upTo(a, c, b, t) {
-  const mix = (/** @type {Point} */ p, /** @type {Point} */ q) => ({ x: p.x + (q.x - p.x) * t, y: p.y + (q.y - p.y) * t });
-  const first = mix(a, c);
-  return { c: first, end: mix(first, mix(c, b)) };
+function partialCurve(a, c, b, t) {
+  const lerp = (/** @type {Point} */ p, /** @type {Point} */ q) => ({ x: p.x + (q.x - p.x) * t, y: p.y + (q.y - p.y) * t });
+  const first = lerp(a, c);
+  return { c: first, end: lerp(first, lerp(c, b)) };
 }
 
 /**
  * @param {CanvasRenderingContext2D} context
  * @param {Point} from @param {Point} tip @param {number} size
  */
-function head(context, from, tip, size) {
+function drawArrowhead(context, from, tip, size) {
   const angle = Math.atan2(tip.y - from.y, tip.x - from.x);
   context.beginPath();
   context.moveTo(tip.x, tip.y);

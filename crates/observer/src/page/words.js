@@ -1,4 +1,4 @@
-// Numbers, as people read them.
+// Formats numbers, times and names for display.
 
 /** @param {number} ms */
 export function duration(ms) {
@@ -17,39 +17,39 @@ export function bytes(n) {
   return n < 1_000_000 ? `${(n / 1_000).toFixed(1)} kB` : `${(n / 1_000_000).toFixed(1)} MB`;
 }
 
-const figures = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 3 });
+const compactFormat = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 3 });
 
 /**
- * Any number, short enough to stand beside a node.
+ * Formats a number compactly, to fit beside a node.
  * @param {number} n
  */
 export function figure(n) {
   const size = Math.abs(n);
-  return size !== 0 && (size < 1e-3 || size >= 1e15) ? n.toExponential(1) : figures.format(n);
+  return size !== 0 && (size < 1e-3 || size >= 1e15) ? n.toExponential(1) : compactFormat.format(n);
 }
 
-/** @param {number} at_ms Milliseconds since 1970. */
+/** @param {number} at_ms Unix time in milliseconds. */
 export function clockTime(at_ms) {
   return new Date(at_ms).toLocaleTimeString("en-GB");
 }
 
 /**
- * Where names begin to differ, if they begin alike: with "node-1" to "node-24" their number says it all.
+ * Returns the length of the prefix that can be dropped from all names, such as "node-" for "node-1" to "node-24".
  * @param {string[]} names
  */
 export function alike(names) {
   if (names.length < 2) return 0;
-  let same = 0;
-  while (names.every((name) => name[same] !== undefined && name[same] === names[0][same])) same += 1;
-  // A number is not cut.
-  const digits = /\d*$/.exec(names[0].slice(0, same))?.[0].length ?? 0;
-  return names.every((name) => name.length > same - digits) ? same - digits : 0;
+  let length = 0;
+  while (names.every((name) => name[length] !== undefined && name[length] === names[0][length])) length += 1;
+  // Do not split a number.
+  const digits = /\d*$/.exec(names[0].slice(0, length))?.[0].length ?? 0;
+  return names.every((name) => name.length > length - digits) ? length - digits : 0;
 }
 
 /**
  * @param {number} n
- * @param {string} one
+ * @param {string} noun
  */
-export function count(n, one) {
-  return `${n} ${one}${n === 1 ? "" : "s"}`;
+export function count(n, noun) {
+  return `${n} ${noun}${n === 1 ? "" : "s"}`;
 }

@@ -1,4 +1,4 @@
-// What the page knows, what it shows of it, and what is selected. Views read it; `revision` says when to read again.
+// The page's state: the cluster, the displayed time and the selection. Views update when `revision` changes.
 
 import { Clock } from "./clock.js";
 import { inOrder, seen } from "./consensus.js";
@@ -14,38 +14,38 @@ export class World {
   history = new History();
   /** @type {Connection} */
   connection = "connecting";
-  /** Whether a picture has ever come. */
+  /** Whether a snapshot has been received. */
   known = false;
   demo = false;
-  /** Whether the watched nodes take part in the ring. */
+  /** Whether the watched nodes are ring members. */
   ring = false;
-  /** @type {string | null} The agent's own name. */
+  /** @type {string | null} The name of the agent's local node. */
   me = null;
   roundMs = 200;
-  /** Changes whenever something else is to be seen. */
+  /** Incremented whenever the views need to update. */
   revision = 0;
   /** @type {string | null} */
   node = null;
-  /** The event that was chosen; the newest, if none was. @type {string | null} */
+  /** The id of the selected event, or null for the newest. @type {string | null} */
   #event = null;
-  /** Nodes that are to be cut off together. @type {Set<string>} */
+  /** The nodes that are selected for a partition. @type {Set<string>} */
   picked = new Set();
-  /** @type {Exchange | null} The latest. */
+  /** @type {Exchange | null} The latest exchange on the stream. */
   exchange = null;
   /** @type {Caption | null} The demo's current scene, or null once the scenes have ended. */
   caption = null;
   /** @type {Map<string, Scene>} The results of the demo's scenes, by name. */
   scenes = new Map();
   #live = new Moment();
-  /** The last entry of the journal that the last picture is sure to have. */
-  #pictured = "";
+  /** The id of the last journal entry that the latest snapshot is known to include. */
+  #snapshotEntry = "";
   #past = { at: NaN, moment: new Moment() };
   /** @type {string[]} */
   #names = [];
   /** @type {Map<string, Seen>} */
   #seen = new Map();
 
-  /** The cluster at the time that is shown. */
+  /** The state of the cluster at the displayed time. */
   get moment() {
     if (this.clock.live) return this.#live;
     const at = this.clock.shown;
@@ -53,12 +53,12 @@ export class World {
     return this.#past.moment;
   }
 
-  /** The cluster as it is, whatever time is shown. */
+  /** The current state of the cluster, regardless of the displayed time. */
   get latest() {
     return this.#live;
   }
 
-  /** Names, as people order them. */
+  /** The node names, in natural order. */
   get names() {
     const { nodes } = this.moment;
     if (this.#names.length !== nodes.size || this.#names.some((name) => !nodes.has(name)))
@@ -69,12 +69,12 @@ export class World {
   /** @param {string} name */
   seen(name) {
     if (!this.clock.live) return seen(this.moment, name);
-    const known = this.#seen.get(name) ?? seen(this.#live, name);
-    this.#seen.set(name, known);
-    return known;
+    const cached = this.#seen.get(name) ?? seen(this.#live, name);
+    this.#seen.set(name, cached);
+    return cached;
   }
 
-  /** The event whose spreading is shown. @returns {Rumor | undefined} */
+  /** The event whose dissemination is shown. @returns {Rumor | undefined} */
   get rumor() {
     const { events } = this.moment;
     return (this.#event && events.get(this.#event)) || [...events.values()].at(-1);
@@ -106,9 +106,9 @@ export class World {
     this.scenes = new Map(picture.scenes?.map((scene) => [scene.step, scene]));
     const { kept } = this.#live;
     this.#live = Moment.of(picture);
-    // The stream tells it again in a moment.
+    // Snapshots do not include standing queries, so keep them until the stream sends new results.
     this.#live.kept = kept;
-    this.#pictured = picture.entry;
+    this.#snapshotEntry = picture.entry;
     this.history.restart(this.#live);
     this.#seen.clear();
     this.revision += 1;
@@ -123,17 +123,17 @@ export class World {
 
   /** @param {Item} item */
   onItem(item) {
-    const other = /** @type {unknown} */ (item);
-    if (item.kind === "packet") return this.history.packet(/** @type {Packet} */ (other));
-    if (item.kind === "traffic") this.history.addTraffic(/** @type {Traffic} */ (other));
-    else if (item.kind === "exchange") this.exchange = /** @type {Exchange} */ (other);
+    const untyped = /** @type {unknown} */ (item);
+    if (item.kind === "packet") return this.history.packet(/** @type {Packet} */ (untyped));
+    if (item.kind === "traffic") this.history.addTraffic(/** @type {Traffic} */ (untyped));
+    else if (item.kind === "exchange") this.exchange = /** @type {Exchange} */ (untyped);
     else if (item.kind === "kept") {
       if (JSON.stringify(item.kept) === JSON.stringify(this.#live.kept)) return;
       this.#live.apply(item);
       this.history.add(this.#live, item);
-    } else if (!isAfter(item.entry, this.#pictured)) return;
-    else if (item.kind === "caption") this.caption = "step" in item ? /** @type {Caption} */ (other) : null;
-    else if (item.kind === "scene") this.onScene(/** @type {Scene} */ (other));
+    } else if (!isAfter(item.entry, this.#snapshotEntry)) return;
+    else if (item.kind === "caption") this.caption = "step" in item ? /** @type {Caption} */ (untyped) : null;
+    else if (item.kind === "scene") this.onScene(/** @type {Scene} */ (untyped));
     else {
       this.#live.apply(item);
       this.history.add(this.#live, item);
@@ -149,7 +149,7 @@ export class World {
     this.revision += 1;
   }
 
-  /** Once a second, so that there is a moment to look back to when nothing happens. */
+  /** Called once a second, so that the history gets keyframes even while the stream is idle. */
   keep() {
     if (!this.known) return;
     this.#live.at = Math.max(this.#live.at, this.connection === "live" ? this.clock.now : 0);
@@ -158,11 +158,11 @@ export class World {
 }
 
 /**
- * Whether the picture may lack this entry: a stream that resumes, or a server that begins anew, tells what was before, too.
+ * Returns whether an entry is newer than the snapshot. A resumed stream or a restarted server also sends older entries.
  * @param {string} entry `session.number`
- * @param {string} pictured The same.
+ * @param {string} snapshotEntry The snapshot's entry, in the same form.
  */
-function isAfter(entry, pictured) {
-  const [[session, number], [itsSession, itsNumber]] = [entry.split("."), pictured.split(".")];
-  return session === itsSession && Number(number) > Number(itsNumber);
+function isAfter(entry, snapshotEntry) {
+  const [[session, number], [snapshotSession, snapshotNumber]] = [entry.split("."), snapshotEntry.split(".")];
+  return session === snapshotSession && Number(number) > Number(snapshotNumber);
 }

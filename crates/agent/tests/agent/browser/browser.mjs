@@ -22,8 +22,8 @@ const ARGS = [
 const HARMLESS = /GPU stall/;
 
 /**
-  * Returns whether a console message indicates an error in the page. The panel polls the selected node, so a poll can race with a
-  * command that kills or pauses that node. The response is then 409, which the panel handles but Chromium still logs.
+ * Returns whether a console message indicates an error in the page. The panel polls the selected node, so a poll can race with a
+ * command that kills or pauses that node. The response is then 409, which the panel handles but Chromium still logs.
  */
 function isFault(message) {
   const isCrossedPoll = /status of 409/.test(message.text()) && /\/v1\/nodes\/[^/]+$/.test(message.location().url);
