@@ -6,6 +6,8 @@
 //! it always lasts until the horizon. By default, time advances in synchronous [`Cycles`], in which a contact and its replies
 //! complete within one cycle. Multicast is measured in hops instead, so each of its messages takes one cycle.
 //!
+//! An epidemic protocol can be restricted to a [topology](crate::topology). Its run also ends if the item can spread no further.
+//!
 //! Protocols that depend on each other run in [`FullStack`] nodes, always as a [timed](timed) simulation.
 //!
 //! A [`Subject`] is a protocol with its settings. It defines how to create a node, how to inject the item, and which epidemic

@@ -207,7 +207,11 @@ fn print(report: &Report) {
         println!("suspicions         {:>12}", quiet.suspicions);
     }
     if let Some(costs @ [complete, ..]) = report.topology.as_deref() {
-        println!("{} cycles of pull among {} nodes; an event is a timer or a message", topology::CYCLES, complete.nodes);
+        println!(
+            "{} cycles of pull among {} nodes; an event is a timer or a message",
+            topology::cycles(complete.nodes),
+            complete.nodes
+        );
         println!("topology               ns/event  ratio");
         for cost in costs {
             println!("{:<19}{:>12.1}{:>7.2}", cost.name, cost.ns_per_event, cost.of_complete);

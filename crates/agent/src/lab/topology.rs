@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 pub(crate) use report::TopologyReport;
 
-/// The peak memory of parsing, per byte of an edge list. A line of 14 bytes becomes an edge of 24 bytes and a share of the names.
+/// The peak memory of parsing, per byte of an edge list. A line of 14 bytes becomes an edge of 16 bytes and a share of the names.
 const PARSE_BYTES_PER_BYTE: u64 = 8;
 
 /// The edge lists that a command has loaded, by argument. Each is read once, because it may be large or come from a pipe.

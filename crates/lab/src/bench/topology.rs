@@ -1,13 +1,17 @@
 //! The workload with which `bruit bench lab` compares the cost of a run with and without a topology.
 //!
-//! Complete runs are not comparable, because an item takes far longer to cross a ring than a complete graph. In this workload
-//! every node pulls from one peer in each of a fixed number of cycles, on any graph, and the unit is the event.
+//! Whole runs are not comparable, because an item takes far longer to cross a ring than a complete graph. In this workload every
+//! node pulls from one peer in each of a fixed number of cycles, so all graphs cause nearly the same events. Pulling is the
+//! cheapest contact of any protocol, which makes the relative cost of the graph as large as it can be.
 
 use crate::experiment::{Experiment, Runnable, Setup};
 use crate::topology::{Model, Topology};
 
-/// The number of cycles, which is about the length of a run without a topology.
-pub const CYCLES: u64 = 30;
+/// Returns the number of cycles. The item reaches only a minority of the nodes in this time even without a topology, so nearly
+/// every contact is one timer expiration and one message.
+pub fn cycles(nodes: u32) -> u64 {
+    u64::from(nodes.max(4).ilog2()) - 1
+}
 
 /// Runs the workload as `lab run` does, which includes generating the graph and summarising the traffic per link. Returns the
 /// number of events: timer expirations and delivered messages.
@@ -21,7 +25,7 @@ pub fn pull(model: Option<Model>, nodes: u32, seed: u64) -> u64 {
         setup.set_topology(Topology::Model(model));
     }
     let experiment =
-        Experiment { nodes, seed, loss_ppm: 0, crash: None, churn_ppm: 0, cut: None, latency: None, horizon: CYCLES };
+        Experiment { nodes, seed, loss_ppm: 0, crash: None, churn_ppm: 0, cut: None, latency: None, horizon: cycles(nodes) };
     let (runnable, mut events) = (Runnable::new(&setup, &experiment).expect("the setup is valid"), 0);
     let outcome = runnable.watch(&experiment, |round| events += u64::from(nodes) + round.messages);
     std::hint::black_box(outcome);

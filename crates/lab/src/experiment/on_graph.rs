@@ -3,7 +3,7 @@
 use super::timed::{self, CycleTrace};
 use super::{Estimate, Experiment, Outcome, Round, Setup, Standalone, State, Subject};
 use crate::topology::{Graph, LinkCounters, LinkTraffic, Topology};
-use bruit_proto::{Context, PeerId, Sorted};
+use bruit_proto::{Context, PeerId, Peers};
 use bruit_sim::cycles::Overlay;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -119,13 +119,40 @@ pub(super) fn is_confined<S: Subject>(graph: &Graph, state: impl Fn(u32) -> Opti
 struct Neighbours(Arc<Graph>);
 
 impl Overlay for Neighbours {
-    type View<'a> = Sorted<'a>;
+    type View<'a> = Row<'a>;
 
     fn len(&self) -> u32 {
         self.0.nodes()
     }
-    fn view(&self, i: u32) -> Sorted<'_> {
-        Sorted(self.0.peers(i))
+    fn view(&self, i: u32) -> Row<'_> {
+        Row(self.0.peers(i))
+    }
+}
+
+/// The peer table of one node: the sorted indices of its neighbours. Indices take half the cache space of ids.
+struct Row<'a>(&'a [u32]);
+
+fn id(index: &u32) -> PeerId {
+    PeerId(u64::from(*index) + 1)
+}
+
+impl Peers for Row<'_> {
+    fn len(&self) -> u32 {
+        self.0.len() as u32
+    }
+    fn get(&self, i: u32) -> PeerId {
+        id(&self.0[i as usize])
+    }
+    fn contains(&self, peer: PeerId) -> bool {
+        self.0.binary_search_by_key(&peer, id).is_ok()
+    }
+    fn next(&self, peer: PeerId) -> Option<PeerId> {
+        let after = &self.0[self.0.partition_point(|index| id(index) <= peer)..];
+        after.first().or(self.0.first()).map(id)
+    }
+    fn previous(&self, peer: PeerId) -> Option<PeerId> {
+        let before = &self.0[..self.0.partition_point(|index| id(index) < peer)];
+        before.last().or(self.0.last()).map(id)
     }
 }
 

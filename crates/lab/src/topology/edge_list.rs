@@ -41,9 +41,9 @@ impl EdgeList {
 
     /// Parses the contents of a file. `path` is used only to refer to it.
     ///
-    /// The text is UTF-8 or UTF-16. The first two fields of a line name the ends of an edge, and may be quoted. They are separated
-    /// by a comma, a semicolon, a tab or spaces. Further fields, comments, a header and duplicate edges are ignored. A self-loop
-    /// declares its node, but adds no link.
+    /// The text is UTF-8 or UTF-16. The first two fields of a line name the ends of an edge, and may be quoted. They are
+    /// separated by a comma, a semicolon, a tab or spaces. Further fields, comments, a header and duplicate edges are ignored. A
+    /// self-loop declares its node, but adds no link.
     ///
     /// # Errors
     /// Returns an error that names the line and the cause, or the limit that the file exceeds.

@@ -1,13 +1,12 @@
-use bruit_proto::PeerId;
 use std::ops::Range;
 
-/// An undirected graph without self-loops or parallel links, in compressed sparse row form. Node `i` has the id `i + 1`.
+/// An undirected graph without self-loops or parallel links, in compressed sparse row form.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Graph {
     /// The start of each node's row in `peers`, followed by the end of the last row.
     offsets: Vec<u32>,
     /// The neighbours of each node, in ascending order. Each link appears twice.
-    peers: Vec<PeerId>,
+    peers: Vec<u32>,
 }
 
 /// The connected components of a [`Graph`].
@@ -29,16 +28,6 @@ pub(crate) struct Extent {
     pub(crate) max_degree: u64,
 }
 
-/// Returns the index of the node with id `peer`.
-fn index(peer: &PeerId) -> u32 {
-    (peer.0 - 1) as u32
-}
-
-/// Returns the id of the node with index `node`.
-fn id(node: u32) -> PeerId {
-    PeerId(u64::from(node) + 1)
-}
-
 impl Graph {
     /// Creates a graph of `nodes` nodes. The direction of an edge, duplicates and self-loops are ignored.
     ///
@@ -54,10 +43,10 @@ impl Graph {
             total += *offset;
             *offset = total;
         }
-        let mut peers = vec![PeerId::NONE; total as usize];
+        let mut peers = vec![0; total as usize];
         for (from, to) in arcs() {
             offsets[from] -= 1;
-            peers[offsets[from] as usize] = id(to);
+            peers[offsets[from] as usize] = to;
         }
         let mut graph = Graph { offsets, peers };
         graph.sort_and_deduplicate();
@@ -66,7 +55,7 @@ impl Graph {
 
     /// Returns the memory that a graph of this size occupies.
     pub(super) fn bytes(nodes: u32, links: u64) -> u64 {
-        u64::from(nodes) * size_of::<u32>() as u64 + 2 * links * size_of::<PeerId>() as u64
+        (u64::from(nodes) + 2 * links) * size_of::<u32>() as u64
     }
 
     fn sort_and_deduplicate(&mut self) {
@@ -98,7 +87,7 @@ impl Graph {
 
     /// Returns the neighbours of `node`, in ascending order.
     pub fn neighbours(&self, node: u32) -> impl ExactSizeIterator<Item = u32> {
-        self.peers(node).iter().map(index)
+        self.peers(node).iter().copied()
     }
 
     /// Returns each link once, with the lower node first, in ascending order.
@@ -148,8 +137,8 @@ impl Graph {
         }
     }
 
-    /// Returns the ids of the neighbours of `node`, in ascending order.
-    pub(crate) fn peers(&self, node: u32) -> &[PeerId] {
+    /// Like [`neighbours`](Graph::neighbours), as a slice.
+    pub(crate) fn peers(&self, node: u32) -> &[u32] {
         &self.peers[self.row(node)]
     }
 
@@ -157,7 +146,7 @@ impl Graph {
     pub(super) fn arc(&self, from: u32, to: u32) -> Option<usize> {
         // Arcs are grouped by receiver, as the engines group deliveries, so that consecutive lookups stay in the cache.
         let row = self.row(to);
-        Some(row.start + self.peers[row].binary_search(&id(from)).ok()?)
+        Some(row.start + self.peers[row].binary_search(&from).ok()?)
     }
 
     fn row(&self, node: u32) -> Range<usize> {

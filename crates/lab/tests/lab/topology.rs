@@ -58,8 +58,17 @@ fn models_have_their_published_shapes() {
 #[test]
 fn the_memory_estimate_follows_the_size_of_the_graph() {
     for model in Model::ALL {
-        let actual = 4 * 10_000 + 24 * model.generate(10_000, 1).links() as u64;
+        let actual = 4 * 10_000 + 16 * model.generate(10_000, 1).links() as u64;
         assert!(Topology::Model(model).bytes_per_run(10_000).abs_diff(actual) < actual / 50, "{model:?}");
+    }
+}
+
+#[test]
+fn the_benchmark_does_the_same_work_on_every_topology() {
+    let events = |model| bruit_lab::bench::topology::pull(model, 2048, 1);
+    let complete = events(None);
+    for model in Model::ALL {
+        assert!(events(Some(model)).abs_diff(complete) < complete / 10, "{model:?}");
     }
 }
 
