@@ -196,7 +196,7 @@ pub fn report(mut rows: Vec<Row>) -> Result<Report, String> {
     sort_by_key(&mut rows, |row| (row.run, is_reassigned(row)));
     let Some(first) = rows.first() else { return Err("the input contains no runs".into()) };
     if let Some(other) = rows.iter().find(|row| (&row.sweep, row.of) != (&first.sweep, first.of)) {
-        let [one, other] = [first, other].map(|row| format!("{} runs, including\n  {}", row.of, row.replay.escape_debug()));
+        let [one, other] = [first, other].map(|row| format!("{} runs, including\n  {}", row.of, row.replay));
         return Err(format!(
             "the rows belong to two different sweeps: one has {one}\nand the other {other}\nIf a sweep was extended, run the \
              new command for each of its shards"

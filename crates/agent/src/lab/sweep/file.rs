@@ -54,7 +54,7 @@ impl SweepFile {
                 "{name} belongs to another sweep: {}\nTo extend it, repeat its command with more runs or values. Otherwise, choose \
                  another file. It contains\n  {}",
                 sweep.difference(&row).map_err(|why| anyhow!(why))?,
-                row.replay.escape_debug()
+                row.replay
             );
         }
         // A run that was cut off is repeated by the shard that has it.

@@ -4,10 +4,10 @@ use crate::cli::{Format, ReportOptions};
 use crate::lab::paper::command_line;
 use crate::output;
 use anyhow::{Result, anyhow};
-use bruit_lab::experiment::{Runnable, Setup};
+use bruit_lab::experiment::Setup;
 use bruit_lab::plot::format_number;
+use bruit_lab::sweep::picture;
 use bruit_lab::sweep::report::{Figure, Report, Summary, report as summaries};
-use bruit_lab::sweep::{Cell, picture};
 use std::process::ExitCode;
 
 /// Runs `lab report`.
@@ -43,22 +43,9 @@ pub(crate) fn report(options: &ReportOptions, format: Format) -> Result<ExitCode
 fn read(options: &ReportOptions) -> Result<Report> {
     let mut rows = Vec::new();
     for file in &options.files {
-        for record in Table::read(file)?.records {
-            // This also keeps arbitrary text from the file out of the output.
-            let valid = record.row.cell().and_then(|cell| validate(&cell));
-            valid.map_err(|why| anyhow!("{}, run {}: {}", file.display(), record.row.run, why.replace(char::is_control, " ")))?;
-            rows.push(record.row);
-        }
+        rows.extend(Table::read(file)?.records.into_iter().map(|record| record.row));
     }
     summaries(rows).map_err(|error| anyhow!(error))
-}
-
-/// Checks the settings of a stored cell. Its edge list need not exist any more.
-fn validate(cell: &Cell) -> Result<(), String> {
-    match cell.setup.topology_argument().filter(|topology| topology.contains(char::is_control)) {
-        Some(topology) => Err(format!("invalid topology {topology:?}")),
-        None => Runnable::new(&cell.setup.without_topology(), &cell.experiment).map(drop),
-    }
 }
 
 /// Formats one row per combination: its settings, then the means and standard errors.

@@ -6,7 +6,7 @@
 
 mod spreadsheet;
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use bruit_lab::sweep::{Row, Shard, Sweep};
 use bruit_lab::topology::LinkSummary;
 use serde::ser::Serializer;
@@ -53,8 +53,12 @@ pub(super) struct Record {
 }
 
 impl Record {
-    /// Moves the traffic per link and the shard from their columns into the row.
-    fn with_optional_columns(mut self) -> Result<Record> {
+    /// Checks that the text of the row is safe to print, and moves the traffic per link and the shard into the row.
+    fn validate(mut self) -> Result<Record> {
+        let Row { setup, crash, cut, latency, replay, .. } = &self.row;
+        for text in [setup, replay].into_iter().chain(crash).chain(cut).chain(latency) {
+            ensure!(!text.contains(char::is_control), "{text:?} contains a control character");
+        }
         let number = |value| match value {
             Value::String(text) => text.trim().replace(',', ".").parse().ok(),
             other => other.as_f64(),
@@ -115,10 +119,7 @@ fn parse_json_lines(text: &str) -> Result<Table> {
         let is_torn = !line.ends_with('\n') && (line.starts_with(JSON_ROW_PREFIX) || JSON_ROW_PREFIX.starts_with(line));
         let record = match serde_json::from_str::<Record>(line) {
             Err(error) if is_torn && error.is_eof() => break,
-            record => record
-                .map_err(Into::into)
-                .and_then(Record::with_optional_columns)
-                .map_err(|why| anyhow!("line {number}: {why}"))?,
+            record => record.map_err(Into::into).and_then(Record::validate).map_err(|why| anyhow!("line {number}: {why}"))?,
         };
         for name in record.extra.keys() {
             if !table.extra_columns.contains(name) {

@@ -90,6 +90,7 @@ fn unreadable_file_is_refused_with_the_cause_and_left_unchanged() {
     let csv = folder.succeeds(&format!("{SWEEP} --runs 1"));
     for (text, cause) in [
         (csv.replace(",30,", ",\"1,000\","), "line 2: invalid value \"1,000\" in the column nodes"),
+        (csv.replace("k=1", "k=\u{1b}[2J"), "contains a control character"),
         (csv.replace("residue", "rest"), "missing field `residue`"),
         (format!("{csv}mean,0.5"), "line 4: it ends before the column of"),
         (csv.split_once('\n').expect("a header").1.to_owned(), "its first line is not a header"),

@@ -115,7 +115,7 @@ impl Columns {
             }
         }
         let row = fields.deserialize(Some(&self.names)).map_err(|error| self.explain(&error, line))?;
-        Record { row, extra }.with_optional_columns()
+        Record { row, extra }.validate()
     }
 
     /// Returns the seed of a line. A spreadsheet rounds long numbers, so its exact value is taken from the replay command.
