@@ -18,7 +18,7 @@ mod swim;
 mod topology;
 mod tree;
 
-use crate::paper::Verdict;
+use crate::paper::{Seeds, Verdict};
 use serde::Serialize;
 
 /// All claims, grouped by topic.
@@ -59,16 +59,23 @@ pub const CLAIMS: &[Claim] = &[
     ring::AGREE,
 ];
 
-/// The resources to spend on measuring a claim.
+/// The options for measuring a claim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Effort {
     /// Whether to use fewer runs and smaller clusters, which take seconds in a debug build. Bounds widen with the larger errors.
     pub quick: bool,
     /// The number of runs to execute in parallel. It does not affect the results.
     pub threads: usize,
+    /// The seeds of the runs.
+    pub seeds: Seeds,
 }
 
 impl Effort {
+    /// Returns the seed for an experiment that consists of one run.
+    fn seed(self) -> u64 {
+        self.seeds.get(1)
+    }
+
     /// Returns `quick` in quick mode and `full` otherwise.
     fn quick_or_full<N>(self, quick: N, full: N) -> N {
         if self.quick { quick } else { full }

@@ -1,6 +1,7 @@
 //! Verifies by simulation that a rumor whose counter was computed for a target miss probability meets that target.
 
 use crate::epidemic::Epidemic;
+use crate::paper::Seeds;
 use bruit_rumor::{Config, Invalid, Stop};
 use bruit_sim::cycles::Complete;
 use bruit_sim::runner::each;
@@ -45,11 +46,19 @@ impl Proof {
 ///
 /// # Errors
 /// Fails if no counter meets the target.
-pub fn prove(nodes: u32, loss_ppm: u32, miss: f64, runs: u64, threads: usize, done: &mut dyn FnMut()) -> Result<Proof, Invalid> {
+pub fn prove(
+    nodes: u32,
+    loss_ppm: u32,
+    miss: f64,
+    runs: u64,
+    threads: usize,
+    seeds: Seeds,
+    done: &mut dyn FnMut(),
+) -> Result<Proof, Invalid> {
     let config = Config::for_miss(nodes, f64::from(loss_ppm) / 1e6, miss)?;
     let Stop::Counter { k, .. } = config.stop else { return Err(Invalid("a target miss probability requires a counter")) };
-    let run = |seed| {
-        let mut epidemic = Epidemic::new(&config, Complete(nodes), seed).expect("config was validated");
+    let run = |i| {
+        let mut epidemic = Epidemic::new(&config, Complete(nodes), seeds.get(i)).expect("config was validated");
         epidemic.cycles().set_loss(loss_ppm);
         while !epidemic.is_over() {
             epidemic.step();

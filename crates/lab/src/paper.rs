@@ -22,6 +22,7 @@ pub mod reconcile;
 pub mod ring;
 pub mod rounds;
 pub mod scuttlebutt;
+mod seeds;
 pub mod serf_convergence;
 pub mod swim_detection;
 pub mod swim_false_positives;
@@ -29,4 +30,5 @@ pub mod swim_infection;
 mod verdict;
 
 pub use mean::Mean;
+pub use seeds::Seeds;
 pub use verdict::{Bound, Measurement, Paper, Verdict};

@@ -206,6 +206,9 @@ pub(crate) struct PaperOptions {
     /// Also print the plot as text.
     #[arg(long, global = true)]
     pub(crate) plot: bool,
+    /// The seed from which all runs derive theirs, or `random` to choose and print one.
+    #[arg(long, global = true, default_value = "1", value_parser = seed)]
+    pub(crate) seed: u64,
     #[command(subcommand)]
     pub(crate) which: Option<Papers>,
 }
@@ -218,6 +221,9 @@ pub(crate) struct ArticleOptions {
     /// Use fewer runs and smaller clusters, which takes seconds instead of minutes.
     #[arg(long)]
     pub(crate) quick: bool,
+    /// The seed from which all runs derive theirs, or `random` to choose and print one.
+    #[arg(long, default_value = "1", value_parser = seed)]
+    pub(crate) seed: u64,
 }
 
 #[derive(Args, Debug)]

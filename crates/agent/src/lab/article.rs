@@ -1,17 +1,19 @@
 //! `bruit lab article`: measures published claims about gossip.
 
 use crate::cli::{ArticleOptions, Format};
-use crate::lab::paper::line;
+use crate::lab::paper::{json_with_seed, line, print_seed};
 use crate::output::{self, progress, threads};
 use anyhow::Result;
 use bruit_lab::article::{CLAIMS, Claim, Effort, Row};
+use bruit_lab::paper::Seeds;
 use std::process::ExitCode;
 
 /// Runs `lab article`.
 pub(crate) fn run(options: &ArticleOptions, format: Format) -> Result<ExitCode> {
     let wanted = |claim: &&Claim| options.rows.is_empty() || options.rows.iter().any(|row| row == claim.name);
     let claims: Vec<&Claim> = CLAIMS.iter().filter(wanted).collect();
-    let effort = Effort { quick: options.quick, threads: threads() };
+    let effort = Effort { quick: options.quick, threads: threads(), seeds: Seeds::new(options.seed) };
+    print_seed(options.seed, format);
     let bar = progress(claims.len() as u64, "claims");
     let mut ok = true;
     for claim in claims {
@@ -20,7 +22,7 @@ pub(crate) fn run(options: &ArticleOptions, format: Format) -> Result<ExitCode> 
         ok &= row.ok;
         bar.inc(1);
         bar.suspend(|| match format {
-            Format::Json => output::json(&row),
+            Format::Json => json_with_seed(&row, options.seed),
             Format::Text => print(&row),
         });
     }

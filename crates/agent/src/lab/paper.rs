@@ -5,7 +5,7 @@ use crate::output::{self, progress, threads};
 use anyhow::Result;
 use bruit_daemon::process::cpu_of_thread;
 use bruit_lab::paper::catalog::{Entry, PAPERS, Run};
-use bruit_lab::paper::{Bound, Measurement, Paper, Verdict};
+use bruit_lab::paper::{Bound, Measurement, Paper, Seeds, Verdict};
 use serde::Serialize;
 use serde_json::json;
 use std::process::ExitCode;
@@ -20,6 +20,9 @@ struct Report<'a> {
 
 /// Runs `lab paper`.
 pub(crate) fn run(options: &PaperOptions, format: Format) -> Result<ExitCode> {
+    if options.which.is_some() {
+        print_seed(options.seed, format);
+    }
     let ok = match &options.which {
         None => {
             list(format);
@@ -32,11 +35,11 @@ pub(crate) fn run(options: &PaperOptions, format: Format) -> Result<ExitCode> {
 }
 
 fn one(entry: &Entry, papers: &Papers, options: &PaperOptions, format: Format) -> Result<bool> {
-    let paper = paper(entry, papers);
+    let paper = paper(entry, papers, options.seed);
     let ok = paper.holds();
     let picture = paper.picture(entry.about, &command_line());
     match format {
-        Format::Json => output::json(&Report { paper: &paper, ok }),
+        Format::Json => json_with_seed(&Report { paper: &paper, ok }, options.seed),
         Format::Text => {
             print(&paper);
             if options.plot {
@@ -49,6 +52,25 @@ fn one(entry: &Entry, papers: &Papers, options: &PaperOptions, format: Format) -
         crate::files::overwrite(file, &picture.svg())?;
     }
     Ok(ok)
+}
+
+/// Prints the seed as text, unless it is the default.
+pub(crate) fn print_seed(seed: u64, format: Format) {
+    if format == Format::Text && seed != Seeds::DEFAULT_BASE {
+        println!("seed {seed}");
+    }
+}
+
+/// Prints a result as JSON, and adds the seed unless it is the default.
+pub(crate) fn json_with_seed(result: &impl Serialize, seed: u64) {
+    #[derive(Serialize)]
+    struct Seeded<T> {
+        #[serde(flatten)]
+        result: T,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        seed: Option<u64>,
+    }
+    output::json(&Seeded { result, seed: Some(seed).filter(|seed| *seed != Seeds::DEFAULT_BASE) });
 }
 
 /// Returns the current command line without its `--svg` option.
@@ -71,11 +93,11 @@ fn all(papers: &Papers, options: &PaperOptions, format: Format) -> Result<bool> 
     let mut ok = true;
     for entry @ Entry { name, .. } in PAPERS {
         bar.set_message(*name);
-        let paper = paper(entry, papers);
+        let paper = paper(entry, papers, options.seed);
         ok &= paper.holds();
         bar.inc(1);
         bar.suspend(|| match format {
-            Format::Json => output::json(&summary(name, &paper)),
+            Format::Json => json_with_seed(&summary(name, &paper), options.seed),
             Format::Text => summary_lines(name, &paper).iter().for_each(|line| println!("{line}")),
         });
     }
@@ -98,13 +120,14 @@ fn summary_lines(name: &str, paper: &Paper) -> Vec<String> {
     lines
 }
 
-fn paper(entry: &Entry, &Papers { quick, rounds, rules, .. }: &Papers) -> Paper {
+fn paper(entry: &Entry, &Papers { quick, rounds, rules, .. }: &Papers, seed: u64) -> Paper {
     let bar = progress(0, "runs");
     let progress = &|done, runs| {
         bar.set_length(runs);
         bar.set_position(done);
     };
-    let paper = (entry.run)(&Run { quick, rounds, rules, threads: threads(), cpu: cpu_of_thread, progress });
+    let paper =
+        (entry.run)(&Run { quick, rounds, rules, threads: threads(), seeds: Seeds::new(seed), cpu: cpu_of_thread, progress });
     bar.finish_and_clear();
     paper
 }

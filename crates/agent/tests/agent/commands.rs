@@ -247,6 +247,18 @@ fn article_claims_are_reported_as_rows() {
 
 /// As with `| head -1`, a closed pipe ends the command with exit code 141 and no message.
 #[test]
+fn papers_and_claims_take_a_seed() {
+    for command in [&["lab", "paper", "cassandra-round", "--rounds", "2000"][..], &["lab", "article", "rumor-ends"]] {
+        let run = |options: &[&str]| bruit(&[command, options].concat());
+        let (default, other) = (text(&run(&[]).stdout), text(&run(&["--seed", "2"]).stdout));
+        assert_eq!(text(&run(&["--seed", "1"]).stdout), default);
+        assert!(other.strip_prefix("seed 2\n").is_some_and(|results| results != default), "{other}");
+        let random = run(&["--seed", "random", "-o", "json"]);
+        assert_eq!(run(&["--seed", &lines(&random)[0]["seed"].to_string(), "-o", "json"]).stdout, random.stdout);
+    }
+}
+
+#[test]
 fn broken_pipe_exits_silently() {
     let (reader, writer) = std::io::pipe().expect("a pipe");
     drop(reader);

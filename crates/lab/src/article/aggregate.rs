@@ -1,4 +1,4 @@
-use super::{Claim, Effort};
+use super::Claim;
 use crate::experiment::{Experiment, run};
 use crate::paper::Verdict;
 use crate::paper::averaging::{Pairs, run_with_loss, variance_factor};
@@ -16,7 +16,7 @@ pub(super) const CONVERGES: Claim = Claim {
     measure: |effort| {
         let sizes: &[u32] = effort.quick_or_full(&[1000, 10_000], &[1000, 10_000, 100_000]);
         let verdicts = |n: &u32| {
-            let squares = Pairs::Distributed.variances(*n, 1);
+            let squares = Pairs::Distributed.variances(*n, effort.seed());
             let (half, expected) = (squares.len() / 2, Pairs::Distributed.published());
             // The variance of n samples has a relative standard error of sqrt(2 / n), and each half averages five cycles.
             let slack = 4.0 * expected * (2.0 / f64::from(*n)).sqrt() / 5.0_f64.sqrt();
@@ -39,9 +39,9 @@ pub(super) const LOSS: Claim = Claim {
     measure: |effort| {
         const CYCLES: u32 = 200;
         let n = effort.quick_or_full(1000, 10_000);
-        let sums = run_with_loss::<Mass>(n, CYCLES, false, |node| node.method().sum);
-        let means = run_with_loss::<Exchange>(n, CYCLES, true, Averaging::estimate);
-        let flows = run_with_loss::<Flows>(n, CYCLES, true, Averaging::estimate);
+        let sums = run_with_loss::<Mass>(n, CYCLES, false, effort.seed(), |node| node.method().sum);
+        let means = run_with_loss::<Exchange>(n, CYCLES, true, effort.seed(), Averaging::estimate);
+        let flows = run_with_loss::<Flows>(n, CYCLES, true, effort.seed(), Averaging::estimate);
         let [half, end] = [CYCLES as usize / 2 - 1, CYCLES as usize - 1];
         let row =
             |claim: &str, measured, low, high| Verdict::range(format!("{n} nodes, 20 % loss, {claim}"), measured, low, high);
@@ -63,7 +63,8 @@ pub(super) const TREE: Claim = Claim {
         let latency = Some("1ms..2ms".parse().expect("valid latency range"));
         let error = |name: &str, loss_ppm| {
             let setup = format!("{name}:accuracy=0.0001%").parse().expect("valid setup syntax");
-            let experiment = Experiment { nodes, seed: 1, loss_ppm, crash: None, churn_ppm: 0, cut: None, latency, horizon: 5 };
+            let experiment =
+                Experiment { nodes, seed: effort.seed(), loss_ppm, crash: None, churn_ppm: 0, cut: None, latency, horizon: 5 };
             run(&setup, &experiment, |_| {}).expect("valid setup").error.expect("averaging reports an error value")
         };
         let row = |claim: &str, measured, high| Verdict::range(format!("{nodes} nodes, after 5 s: {claim}"), measured, 0.0, high);
@@ -83,11 +84,11 @@ pub(super) const SUM: Claim = Claim {
     about: ABOUT,
     claim: "averages yield sums: if one node starts with 1 and all others with 0, the inverse of the average is the node count",
     command: "bruit lab article average-sum",
-    measure: |Effort { quick, .. }| {
-        let n: u32 = if quick { 1000 } else { 10_000 };
+    measure: |effort| {
+        let n: u32 = effort.quick_or_full(1000, 10_000);
         let averages = |value: fn(u32) -> f64| {
             let node = |i| PushPull::new(CYCLE, value(i)).expect("value is in range");
-            let mut nodes = Cycles::new(1, Complete(n), node);
+            let mut nodes = Cycles::new(effort.seed(), Complete(n), node);
             nodes.sequential();
             // After 40 cycles the variance is below 10^-20 of its initial value.
             (0..40).for_each(|_| nodes.step());

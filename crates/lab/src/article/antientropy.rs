@@ -17,7 +17,7 @@ const METHODS: [(Compare, &str); 4] = [
 const VALID_CONFIG: &str = "valid config";
 
 fn setup(effort: Effort, loss_ppm: u32) -> Setup {
-    Setup { nodes: effort.quick_or_full(64, 1000), items: 100, loss_ppm, after: 20, seed: 1 }
+    Setup { nodes: effort.quick_or_full(64, 1000), items: 100, loss_ppm, after: 20, seed: effort.seed() }
 }
 
 pub(super) const RESIDUE: Claim = Claim {
@@ -63,7 +63,7 @@ pub(super) const GROWS: Claim = Claim {
         let sizes = [100, effort.quick_or_full(1_000, 10_000)];
         let times = sizes[1] as f64 / sizes[0] as f64;
         let grows = |compare| {
-            let points = growth::idle(compare, 8, &sizes, 1).expect(VALID_CONFIG);
+            let points = growth::idle(compare, 8, &sizes, effort.seed()).expect(VALID_CONFIG);
             points[1].bytes / points[0].bytes
         };
         vec![
@@ -90,7 +90,7 @@ pub(super) const STALE: Claim = Claim {
     command: "bruit lab article antientropy-stale",
     measure: |effort| {
         let cycles = effort.quick_or_full(60, 600);
-        let setup = stale::Setup { nodes: 100, items: 200, gone_ppm: 200_000, churn_ppm: 10_000, cycles, seed: 1 };
+        let setup = stale::Setup { nodes: 100, items: 200, gone_ppm: 200_000, churn_ppm: 10_000, cycles, seed: effort.seed() };
         let rumor_waste = stale::rumor(&rumor::Config::default(), setup);
         let verdict = |(compare, name): (Compare, &str)| {
             let waste = stale::antientropy(&Config { compare, ..Config::default() }, setup);
@@ -109,9 +109,9 @@ pub(super) const CHEAPER: Claim = Claim {
     measure: |effort| {
         /// The size of a push or its reply, in bytes: a tag and a version in anti-entropy's encoding.
         const ID_MESSAGE_BYTES: f64 = 18.0;
-        let samples = run_many(&push(3, true), 1000, effort.quick_or_full(20, 200), effort.threads);
+        let samples = run_many(&push(3, true), 1000, effort.quick_or_full(20, 200), effort);
         let per_cycle = mean(&samples, |metrics| metrics.messages / metrics.last.max(1.0)).mean() * ID_MESSAGE_BYTES;
-        let full = growth::idle(Compare::Full, 8, &[1_000], 1).expect(VALID_CONFIG)[0].bytes;
+        let full = growth::idle(Compare::Full, 8, &[1_000], effort.seed()).expect(VALID_CONFIG)[0].bytes;
         let claim = "bytes per node per cycle while a rumor spreads, relative to a full exchange of 1,000 items";
         vec![Verdict::range(claim, per_cycle / full, 0.0, 1.0)]
     },

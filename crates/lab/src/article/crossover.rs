@@ -22,8 +22,8 @@ pub(super) const CROSSOVER: Claim = Claim {
     about: "push and pull",
     claim: "push needs fewer messages at low update rates, and pull at high rates (Demers et al. 1987, 1.4)",
     command: "bruit lab article push-or-pull",
-    measure: |_| {
-        let cost = |exchange, k, rate| load(&rules(exchange, k), SITES, rate, CYCLES, 1).messages;
+    measure: |effort| {
+        let cost = |exchange, k, rate| load(&rules(exchange, k), SITES, rate, CYCLES, effort.seed()).messages;
         let costs = |interval: u32| {
             let rate = 1.0 / f64::from(interval);
             [cost(Exchange::Push, 5, rate), cost(Exchange::Pull, 2, rate)]

@@ -20,6 +20,7 @@ pub(super) const ALL: Claim = Claim {
             trials: effort.quick_or_full(2, 50),
             loss_ppm: 200_000,
             threads: effort.threads,
+            seed: effort.seed(),
             ..Options::default()
         };
         let figures = measure(&options, |_| ());
@@ -36,9 +37,9 @@ pub(super) const ALL: Claim = Claim {
 
 /// Sends one event on a link of `n` nodes. Returns the number of multicast datagrams, the number of nodes that have the event one
 /// link latency later, and the number of unicast copies sent in the following second.
-fn multicast_event(n: u32) -> (u64, u64, u64) {
+fn multicast_event(n: u32, seed: u64) -> (u64, u64, u64) {
     let links = Links { spread_us: 0, ..Links::default() };
-    let mut world = cluster(n, 1, links, CoreConfig::default(), None);
+    let mut world = cluster(n, seed, links, CoreConfig::default(), None);
     world.set_segments(1);
     let mut world = formed(world).expect("cluster forms");
     world.run(Duration::from_secs(5));
@@ -62,7 +63,7 @@ pub(super) const GROUP: Claim = Claim {
     measure: |effort| {
         let sizes: &[u32] = effort.quick_or_full(&[8, 32], &[8, 32, 128]);
         let verdicts = |n: &u32| {
-            let (datagrams, reached, copies) = multicast_event(*n);
+            let (datagrams, reached, copies) = multicast_event(*n, effort.seed());
             let limit = f64::from(transmit_limit(2, *n).max(4));
             [
                 Verdict::range(format!("{n} nodes: multicast datagrams"), datagrams as f64, 1.0, 1.0),

@@ -15,7 +15,7 @@ pub(super) const LOAD: Claim = Claim {
     measure: |effort| {
         let sizes = [10, 100, 1000, 10_000];
         let verdicts = |n: &u32| {
-            let measured = mail(*n, MailScenario::NoFailure, 1).0;
+            let measured = mail(*n, MailScenario::NoFailure, effort.seed()).0;
             // The sender sends eight items per millisecond, and the link adds one millisecond. Progress is polled every
             // millisecond, or 200 times in total if that is less often.
             let expected = f64::from((n - 1).div_ceil(8)) / 1e3;
@@ -40,7 +40,7 @@ pub(super) const KNOWN: Claim = Claim {
     command: "bruit lab paper multicast",
     measure: |effort| {
         let n = effort.quick_or_full(200, 10_000);
-        let (measured, unknown) = mail(n, MailScenario::PartialView(900_000), 1);
+        let (measured, unknown) = mail(n, MailScenario::PartialView(900_000), effort.seed());
         vec![exactly(format!("{n} nodes, the sender knows 90 %: nodes never reached"), measured.missed, unknown.max(1))]
     },
 };
@@ -54,8 +54,8 @@ pub(super) const LOSES: Claim = Claim {
         const ITEMS: u8 = 40;
         const QUEUE: usize = 16;
         let n = effort.quick_or_full(200, 10_000);
-        let (measured, offline) = mail(n, MailScenario::Offline(100_000), 1);
-        let (dropped, undelivered) = overflow(n.min(1000), ITEMS, QUEUE, 1);
+        let (measured, offline) = mail(n, MailScenario::Offline(100_000), effort.seed());
+        let (dropped, undelivered) = overflow(n.min(1000), ITEMS, QUEUE, effort.seed());
         let expected = u64::from(ITEMS) - QUEUE as u64;
         vec![
             exactly(format!("{n} nodes, 10 % offline: nodes never reached"), measured.missed, offline.max(1)),
@@ -72,7 +72,7 @@ pub(super) const CRASH: Claim = Claim {
     command: "bruit lab paper multicast",
     measure: |effort| {
         let n = effort.quick_or_full(200, 10_000);
-        let (measured, unserved) = mail(n, MailScenario::Crash, 1);
+        let (measured, unserved) = mail(n, MailScenario::Crash, effort.seed());
         vec![exactly(format!("{n} nodes, the root crashes halfway: nodes never reached"), measured.missed, unserved.max(1))]
     },
 };

@@ -52,7 +52,10 @@ pub(super) const ORIGIN: Claim = Claim {
         let runs = effort.quick_or_full(10, 300);
         let verdict = |k: u64| {
             // The seed determines the origin.
-            let run = |seed: u64| unreached(N, seed, (seed % u64::from(N)) as u32, |epidemic| epidemic.informed() > k);
+            let run = |i| {
+                let seed = effort.seeds.get(i);
+                unreached(N, seed, (seed % u64::from(N)) as u32, |epidemic| epidemic.informed() > k)
+            };
             let missed = each(0..runs, effort.threads, run, |_, _| true).into_iter().map(|(_, missed)| missed);
             residue_verdict(format!("k={k}: fraction of live nodes never reached"), missed, runs as f64 * f64::from(N - 1))
         };
@@ -71,7 +74,7 @@ pub(super) const INNER: Claim = Claim {
         let run = |node: u64| {
             let has_rumor =
                 |epidemic: &mut Epidemic| epidemic.cycles().protocols().nth(node as usize).is_some_and(|r| r.set().has(()));
-            unreached(n, node * u64::from(n), node as u32, has_rumor)
+            unreached(n, effort.seeds.get(node) * u64::from(n), node as u32, has_rumor)
         };
         let missed = each(1..u64::from(n), effort.threads, run, |_, _| true).into_iter().map(|(_, missed)| missed);
         let total = f64::from(n - 1) * f64::from(n - 2);
@@ -91,7 +94,7 @@ pub(super) const LOAD: Claim = Claim {
         let sizes = [10, 100, 1000, 10_000, 100_000];
         let verdict = |n: &u32| {
             let runs = (effort.quick_or_full(20_000, 400_000) / u64::from(*n)).clamp(2, 2000);
-            let samples = run_many(&push(3, true), *n, runs, effort.threads);
+            let samples = run_many(&push(3, true), *n, runs, effort);
             let reached = 1.0 - mean(&samples, |metrics| metrics.residue).mean();
             let measured = mean(&samples, |metrics| metrics.traffic);
             let slack = 4.0 * measured.error();

@@ -27,8 +27,8 @@ struct Measured {
 }
 
 /// Measures load and mistakes for `quiet` without failures, then times `crashes` consecutive crashes.
-fn measure(n: u32, quiet: Duration, crashes: u32) -> Option<Measured> {
-    let mut world = joined(n)?;
+fn measure(n: u32, quiet: Duration, crashes: u32, seed: u64) -> Option<Measured> {
+    let mut world = joined(n, seed)?;
     world.set_links(Links { loss_ppm: LOSS_PPM, ..Links::default() });
     world.run(Duration::from_secs(10));
     let failed = |w: &World<Full>| (0..n).map(|i| w.protocol(i).swim().counters().probes_failed).sum::<u64>();
@@ -78,7 +78,7 @@ pub(super) const OPTIMUM: Claim = Claim {
         let quiet = Duration::from_secs(effort.quick_or_full(120, 1200));
         let crashes = effort.quick_or_full(4, 16);
         let sizes: &[u32] = effort.quick_or_full(&[16, 48], &[32, 64, 128, 256]);
-        let run = |i: u64| measure(sizes[i as usize], quiet, crashes);
+        let run = |i: u64| measure(sizes[i as usize], quiet, crashes, effort.seed());
         let measured = each(0..sizes.len() as u64, effort.threads, run, |_, _| true);
         let verdict = |(i, measured): (u64, Option<Measured>)| {
             let ratio = measured.map_or(f64::NAN, load_ratio);

@@ -9,7 +9,7 @@ const PLUMTREE: Protocol = Protocol::Plumtree { passive: 100 };
 
 fn setup(protocol: Protocol, effort: Effort) -> Setup {
     let (nodes, settle, items) = effort.quick_or_full((300, 5, 20), (10_000, 10, 100));
-    Setup { settle, items, ..Setup::new(protocol, nodes) }
+    Setup { settle, items, seed: effort.seed(), ..Setup::new(protocol, nodes) }
 }
 
 fn reached(outcome: &Outcome) -> Verdict {

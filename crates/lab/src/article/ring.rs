@@ -18,8 +18,8 @@ type Changes = Vec<(PeerId, bool)>;
 
 /// Applies the changes to a cluster of `n` members and returns the order in which each remaining member observed them. Returns
 /// `None` if a member has not observed all of them within a minute.
-fn observe_changes(n: u32) -> Option<Vec<Changes>> {
-    let mut world = cluster(n + CHANGES, 1, Links::default(), CoreConfig::default(), None);
+fn observe_changes(n: u32, seed: u64) -> Option<Vec<Changes>> {
+    let mut world = cluster(n + CHANGES, seed, Links::default(), CoreConfig::default(), None);
     form(&mut world, n, TIMEOUT)?;
     world.take_events();
     for i in 0..CHANGES {
@@ -66,7 +66,7 @@ pub(super) const AGREE: Claim = Claim {
     command: "bruit lab article ring-agrees",
     measure: |effort| {
         let n = effort.quick_or_full(24, 64);
-        let changes = observe_changes(n).unwrap_or_default();
+        let changes = observe_changes(n, effort.seed()).unwrap_or_default();
         let orders = changes.iter().collect::<BTreeSet<_>>().len();
         let rings = changes.iter().map(|changes| ring_after(n, changes).hash()).collect::<BTreeSet<_>>().len();
         let before = ring((0..n).map(id));

@@ -26,9 +26,9 @@ pub(super) fn mean(samples: &[Metrics], metric: fn(&Metrics) -> f64) -> Mean {
 }
 
 /// Spreads one rumor among `n` nodes with each of `runs` seeds.
-pub(super) fn run_many(config: &Config, n: u32, runs: u64, threads: usize) -> Vec<Metrics> {
-    let run = |seed| simulate(config, n, seed).expect("valid config");
-    each(0..runs, threads, run, |_, _| true).into_iter().map(|(_, metrics)| metrics).collect()
+pub(super) fn run_many(config: &Config, n: u32, runs: u64, effort: Effort) -> Vec<Metrics> {
+    let run = |i| simulate(config, n, effort.seeds.get(i)).expect("valid config");
+    each(0..runs, effort.threads, run, |_, _| true).into_iter().map(|(_, metrics)| metrics).collect()
 }
 
 /// Returns the fraction s of sites missed by `m` (1 - s) pushes per site: the root of s = e^(-m (1 - s)) below 1.
@@ -41,10 +41,10 @@ pub(super) const BOUNDED: Claim = Claim {
     about: "rumor",
     claim: "traffic is bounded: a site that stops after k contacts pushes to at most k others",
     command: "bruit lab article rumor-bounded",
-    measure: |Effort { threads, .. }| {
+    measure: |Effort { threads, seeds, .. }| {
         let max_pushes = |k: u32| {
-            let run = |seed| {
-                let mut epidemic = Epidemic::new(&push(k, false), Complete(SITES), seed).expect("valid config");
+            let run = |i| {
+                let mut epidemic = Epidemic::new(&push(k, false), Complete(SITES), seeds.get(i)).expect("valid config");
                 while !epidemic.is_over() {
                     epidemic.step();
                 }
@@ -67,7 +67,7 @@ pub(super) const RESIDUE: Claim = Claim {
     measure: |effort| {
         let verdict = |k: u32| {
             let measured =
-                mean(&run_many(&push(k, true), SITES, effort.quick_or_full(60, 1000), effort.threads), |metrics| metrics.residue);
+                mean(&run_many(&push(k, true), SITES, effort.quick_or_full(60, 1000), effort), |metrics| metrics.residue);
             let (k_, slack) = (f64::from(k), 4.0 * measured.error());
             let [low, high] = [expected_residue(k_ + E_OVER_E_MINUS_1) - slack, expected_residue(k_ + 1.0) + slack];
             Verdict::range(format!("k={k}: fraction of sites never reached"), measured.mean(), low.max(0.0), high)
@@ -81,8 +81,8 @@ pub(super) const ENDS: Claim = Claim {
     about: "rumor",
     claim: "a rumor ends: once no site is infective, there is no more traffic",
     command: "bruit lab article rumor-ends",
-    measure: |_| {
-        let mut epidemic = Epidemic::new(&push(3, true), Complete(SITES), 1).expect("valid config");
+    measure: |effort| {
+        let mut epidemic = Epidemic::new(&push(3, true), Complete(SITES), effort.seed()).expect("valid config");
         while !epidemic.is_over() {
             epidemic.step();
         }

@@ -19,8 +19,8 @@ const WARMUP: Duration = Duration::from_secs(3);
 const MAX_WAIT_PERIODS: usize = 16;
 
 /// Returns a converged cluster of `n` nodes that run the full stack, or `None` if it does not converge within a minute.
-pub(super) fn joined(n: u32) -> Option<World<Full>> {
-    formed(cluster(n, 1, Links::default(), CoreConfig::default(), None))
+pub(super) fn joined(n: u32, seed: u64) -> Option<World<Full>> {
+    formed(cluster(n, seed, Links::default(), CoreConfig::default(), None))
 }
 
 /// Starts and joins all nodes of `world`. Returns `None` if the membership does not converge within a minute.
@@ -40,11 +40,11 @@ fn pings(packet: &[u8]) -> usize {
 /// Returns the mean number of periods from an arbitrary moment until a member is pinged, which is how long a crash goes unprobed.
 ///
 /// Members derive a shared probe order from their wall clocks. With `skewed` clocks, each picks its targets independently.
-fn first_ping(n: u32, periods: usize, skewed: bool) -> Mean {
+fn first_ping(n: u32, periods: usize, skewed: bool, seed: u64) -> Mean {
     let mut all = Mean::default();
-    let Some(mut world) = joined(n) else { return all };
+    let Some(mut world) = joined(n, seed) else { return all };
     if skewed {
-        let mut rng = Rng::named(1, PeerId::NONE, "clocks");
+        let mut rng = Rng::named(seed, PeerId::NONE, "clocks");
         // Offsets of up to eleven days.
         (0..n).for_each(|i| world.step(i, i64::from(rng.below(1_000_000_000))));
     }
@@ -72,11 +72,11 @@ pub(super) const DETECTION: Claim = Claim {
     command: "bruit lab article swim-detection",
     measure: |effort| {
         let (n, periods) = (effort.quick_or_full(48, 256), effort.quick_or_full(40, 100));
-        let independent = first_ping(n, periods, true);
+        let independent = first_ping(n, periods, true, effort.seed());
         let others = f64::from(n - 1);
         let expected = 1.0 / (1.0 - libm::pow(1.0 - 1.0 / others, others));
         let slack = 4.0 * independent.error();
-        let shared = first_ping(n, periods, false);
+        let shared = first_ping(n, periods, false, effort.seed());
         vec![
             Verdict::range(
                 "periods with independent targets (skewed clocks)",
@@ -90,8 +90,8 @@ pub(super) const DETECTION: Claim = Claim {
 };
 
 /// Returns the messages per member per period in an idle cluster.
-fn load(n: u32, periods: u32) -> f64 {
-    let mut cluster = Cluster::new(n, 1);
+fn load(n: u32, periods: u32, seed: u64) -> f64 {
+    let mut cluster = Cluster::new(n, seed);
     cluster.run(WARMUP);
     let recorded = Rc::new(RefCell::new(0u64));
     let count = recorded.clone();
@@ -113,7 +113,12 @@ pub(super) const LOAD: Claim = Claim {
         let sizes = [10, 100, 1000, 10_000, 100_000];
         let slack = 1.0 / f64::from(PERIODS);
         let verdict = |n: &u32| {
-            Verdict::range(format!("{n} members: messages per member per period"), load(*n, PERIODS), 2.0 - slack, 2.0 + slack)
+            Verdict::range(
+                format!("{n} members: messages per member per period"),
+                load(*n, PERIODS, effort.seed()),
+                2.0 - slack,
+                2.0 + slack,
+            )
         };
         sizes[..effort.quick_or_full(4, 5)].iter().map(verdict).collect()
     },

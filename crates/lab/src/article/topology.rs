@@ -20,8 +20,9 @@ pub(super) const SUBNETS: Claim = Claim {
                 runs.iter().for_each(|(_, run)| mean.add(metric(run)));
                 mean.mean()
             };
-            let by_subnet = each(0..runs, effort.threads, |seed| run_subnets(nets, nets, seed), |_, _| true);
-            let uniform = each(0..runs, effort.threads, |seed| run_subnets(Complete(nets.n), nets, seed), |_, _| true);
+            let by_subnet = each(0..runs, effort.threads, |i| run_subnets(nets, nets, effort.seeds.get(i)), |_, _| true);
+            let uniform =
+                each(0..runs, effort.threads, |i| run_subnets(Complete(nets.n), nets, effort.seeds.get(i)), |_, _| true);
             let last = |runs: &[(u64, SubnetResult)]| mean(|run| run.last as f64, runs);
             [
                 // One in n contacts of the subnet's n nodes leaves it, and as many contacts enter it.

@@ -8,8 +8,8 @@ const FAN_OUT: u32 = 4;
 /// The packet loss rate of the runs with loss, in parts per million.
 const LOSS_PPM: u32 = 50_000;
 
-fn run_tree(n: u32, repair: Repair, loss_ppm: u32, fails: bool) -> (Outcome, u64, u64) {
-    tree(n, TreeSetup { fan_out: FAN_OUT, repair, loss_ppm, fails, declared_down: fails }, 1)
+fn run_tree(n: u32, repair: Repair, loss_ppm: u32, fails: bool, seed: u64) -> (Outcome, u64, u64) {
+    tree(n, TreeSetup { fan_out: FAN_OUT, repair, loss_ppm, fails, declared_down: fails }, seed)
 }
 
 pub(super) const LATENCY: Claim = Claim {
@@ -19,7 +19,8 @@ pub(super) const LATENCY: Claim = Claim {
     command: "bruit lab paper multicast",
     measure: |effort| {
         let sizes = [10, 100, 1000, 10_000, 100_000];
-        let ratio = |n: &u32| run_tree(*n, Repair::None, 0, false).0.last.as_secs_f64() * 1e3 / libm::log2(f64::from(*n));
+        let ratio =
+            |n: &u32| run_tree(*n, Repair::None, 0, false, effort.seed()).0.last.as_secs_f64() * 1e3 / libm::log2(f64::from(*n));
         let measured: Vec<f64> = sizes[..effort.quick_or_full(3, 5)].iter().map(ratio).collect();
         let (min, max) = measured.iter().fold((f64::INFINITY, 0.0f64), |(min, max), x| (min.min(*x), max.max(*x)));
         let claim =
@@ -41,7 +42,7 @@ pub(super) const CUT: Claim = Claim {
     measure: |effort| {
         let n = effort.quick_or_full(300, 10_000);
         let verdicts = |(repair, name): (Repair, &str)| {
-            let (outcome, descendants, cut_off) = run_tree(n, repair, 0, true);
+            let (outcome, descendants, cut_off) = run_tree(n, repair, 0, true, effort.seed());
             let exactly = |claim: &str, measured: u64, expected: u64| {
                 Verdict::range(format!("{n} nodes, {name}: {claim}"), measured as f64, expected as f64, expected as f64)
             };
@@ -64,7 +65,7 @@ pub(super) const CONTROL: Claim = Claim {
     measure: |effort| {
         let n = effort.quick_or_full(300, 10_000);
         let Repair::Nak { sessions, .. } = Repair::NAK else { return Vec::new() };
-        let control = |repair| run_tree(n, repair, LOSS_PPM, false).0;
+        let control = |repair| run_tree(n, repair, LOSS_PPM, false, effort.seed()).0;
         let (ack, nak) = (control(Repair::ACK), control(Repair::NAK));
         let row = |claim: &str, measured, low, high| Verdict::range(format!("{n} nodes, 5 % loss, {claim}"), measured, low, high);
         // For one node in ten the item or its acknowledgement is lost, which costs one more request and reply, sometimes two.

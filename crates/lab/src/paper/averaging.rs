@@ -1,7 +1,7 @@
 //! Gossip averaging: the variance reduction per cycle for each pair selection strategy, and the effect of message
 //! loss on the sum.
 
-use super::{Paper, Verdict};
+use super::{Paper, Seeds, Verdict};
 use crate::plot::{Axis, Curve, Plot, Style};
 use bruit_aggregate::averaging::{Averaging, Exchange, Flows, Mass, Method};
 use bruit_proto::{PeerId, Rng, Sorted};
@@ -179,8 +179,14 @@ pub(crate) struct LossState {
 /// Runs `cycles` cycles with message loss and returns the state after each. `mass` returns a node's part of the sum.
 ///
 /// If `in_turn` is set, exchanges run sequentially. Otherwise all nodes send at once.
-pub(crate) fn run_with_loss<M: Method>(n: u32, cycles: u32, in_turn: bool, mass: fn(&Averaging<M>) -> f64) -> Vec<LossState> {
-    let (mut nodes, average) = nodes(Complete(n), 1);
+pub(crate) fn run_with_loss<M: Method>(
+    n: u32,
+    cycles: u32,
+    in_turn: bool,
+    seed: u64,
+    mass: fn(&Averaging<M>) -> f64,
+) -> Vec<LossState> {
+    let (mut nodes, average) = nodes(Complete(n), seed);
     nodes.set_loss(LOSS_PPM);
     if in_turn {
         nodes.sequential();
@@ -194,7 +200,8 @@ pub(crate) fn run_with_loss<M: Method>(n: u32, cycles: u32, in_turn: bool, mass:
 }
 
 /// Measures the variance reduction factors, then the effect of message loss. Calls `done` after each run.
-pub fn paper(size: Size, done: &mut dyn FnMut()) -> Paper {
+pub fn paper(size: Size, seeds: Seeds, done: &mut dyn FnMut()) -> Paper {
+    let seed = seeds.get(1);
     let source = "Kempe, Dobra, Gehrke 2003; Jelasity, Montresor, Babaoglu 2005; Jesus, Baquero, Almeida 2009: gossip averaging";
     let mut paper = Paper { source, ..Paper::default() };
     let mut curves = Vec::new();
@@ -211,19 +218,19 @@ pub fn paper(size: Size, done: &mut dyn FnMut()) -> Paper {
     };
     for (pairs, hue) in [Pairs::Distributed, Pairs::Random, Pairs::PerfectMatching].into_iter().zip(0..) {
         let claim = format!("variance factor per cycle, push-pull: {}", pairs.name());
-        record(claim, &pairs.variances(size.nodes, 1), pairs.published(), hue);
+        record(claim, &pairs.variances(size.nodes, seed), pairs.published(), hue);
     }
     // A node keeps half of its share and sends half to a random peer, which leaves two quarters of its square.
     let deviation = |node: &Averaging<Mass>, average: f64| node.method().sum - node.method().weight * average;
-    let squares = track_variance(Complete(size.nodes), 1, deviation, |nodes, _| nodes.step());
+    let squares = track_variance(Complete(size.nodes), seed, deviation, |nodes, _| nodes.step());
     record("variance factor per cycle, push-sum (of sum - weight x average)".into(), &squares, 0.5, 3);
     let (x, y) = (Axis::linear("cycles"), Axis::log10("variance relative to the initial variance"));
     paper.plots.push(Plot { title: "Variance of estimates".into(), x, y, curves });
 
     let at = |states: &[LossState], cycles: u32| states[cycles as usize - 1];
-    let sums = run_with_loss::<Mass>(size.nodes / 10, ERROR_CHECK_CYCLE, false, |node| node.method().sum);
+    let sums = run_with_loss::<Mass>(size.nodes / 10, ERROR_CHECK_CYCLE, false, seed, |node| node.method().sum);
     done();
-    let flows = run_with_loss::<Flows>(size.nodes / 10, ERROR_CHECK_CYCLE, true, Averaging::estimate);
+    let flows = run_with_loss::<Flows>(size.nodes / 10, ERROR_CHECK_CYCLE, true, seed, Averaging::estimate);
     done();
     let (sum, flow) = (at(&sums, ERROR_CHECK_CYCLE), at(&flows, ERROR_CHECK_CYCLE));
     // Each cycle loses a fifth of the half that a node sends.

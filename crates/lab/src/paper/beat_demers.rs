@@ -2,7 +2,7 @@
 //! that lack it.
 
 use super::mean::Mean;
-use super::{Paper, Verdict};
+use super::{Paper, Seeds, Verdict};
 use crate::epidemic::simulate;
 use bruit_rumor::{Config, Exchange, Stop};
 use bruit_sim::runner::each;
@@ -12,7 +12,7 @@ pub const RUNS: u64 = 1000;
 const SITES: u32 = 1000;
 
 /// Runs push-then-pull and minimized push-pull. Calls `done` after each run.
-pub fn paper(runs: u64, threads: usize, done: &mut dyn FnMut()) -> Paper {
+pub fn paper(runs: u64, threads: usize, seeds: Seeds, done: &mut dyn FnMut()) -> Paper {
     let counter = |k| Stop::Counter { feedback: true, k };
     let base = Config { minimize: true, ..Config::default() };
     let push_pull = Config { exchange: Exchange::PushPull, stop: counter(3), ..base.clone() };
@@ -23,7 +23,7 @@ pub fn paper(runs: u64, threads: usize, done: &mut dyn FnMut()) -> Paper {
         [("push-pull, minimized", push_pull, 1.35, 9.6), ("push, then pull", push_then_pull, 1.01, 9.0)]
     {
         let [mut payloads, mut t_last, mut messages, mut missed] = [Mean::default(); 4];
-        let run = |seed| simulate(&config, SITES, seed).expect("valid config");
+        let run = |i| simulate(&config, SITES, seeds.get(i)).expect("valid config");
         for (_, metrics) in each(0..runs, threads, run, |_, _| {
             done();
             true

@@ -1,7 +1,7 @@
 //! Peer selection in a Cassandra gossip round: compares how often live peers, unreachable peers and seeds are picked with the
 //! formulas.
 
-use super::{Paper, Verdict};
+use super::{Paper, Seeds, Verdict};
 use bruit_proto::{PeerId, Rng};
 use bruit_state::{Candidates, Round};
 
@@ -40,12 +40,12 @@ pub struct Tally {
 
 impl Scenario {
     /// Picks the peers of `rounds` gossip rounds and counts the picks.
-    pub fn run(&self, rounds: u32) -> Tally {
+    pub fn run(&self, rounds: u32, rng_seed: u64) -> Tally {
         let ids = |from: u32, n: u32| (from..from + n).map(|i| PeerId(i.into())).collect::<Vec<_>>();
         let (live, unreachable) = (ids(0, self.live), ids(1_000, self.unreachable));
         let seeds = [ids(0, self.live_seeds), ids(2_000, self.seeds - self.live_seeds)].concat();
         let candidates = Candidates { live: &live, unreachable: &unreachable, seeds: &seeds };
-        let (mut rng, mut out) = (Rng::seeded(1), Vec::new());
+        let (mut rng, mut out) = (Rng::seeded(rng_seed), Vec::new());
         let mut picks = vec![0; live.len()];
         let mut tally = Tally { live: 0, extremes: None, unreachable: 0, seed: 0 };
         for _ in 0..rounds {
@@ -73,9 +73,9 @@ impl Scenario {
         (s / (l + u)).min(1.0) * ((l - live_seeds) / l + another)
     }
 
-    fn verdicts(&self, rounds: u32) -> Vec<Verdict> {
+    fn verdicts(&self, rounds: u32, rng_seed: u64) -> Vec<Verdict> {
         let Scenario { name, live: l, unreachable: u, seeds: s, .. } = self;
-        let tally = self.run(rounds);
+        let tally = self.run(rounds, rng_seed);
         let share = |label: &str, measured, p| Verdict::share(format!("{name}, L={l} U={u} S={s}: {label}"), measured, rounds, p);
         let mut verdicts = vec![share("a live peer", tally.live, f64::from((*l).min(1)))];
         if let Some([max_picks, min_picks]) = tally.extremes {
@@ -90,10 +90,10 @@ impl Scenario {
 }
 
 /// Runs `rounds` rounds of each scenario.
-pub fn paper(rounds: u32) -> Paper {
+pub fn paper(rounds: u32, seeds: Seeds) -> Paper {
     Paper {
         source: "Cassandra, Gossiper: peer selection in a round",
-        verdicts: SCENARIOS.iter().flat_map(|scenario| scenario.verdicts(rounds)).collect(),
+        verdicts: SCENARIOS.iter().flat_map(|scenario| scenario.verdicts(rounds, seeds.get(1))).collect(),
         notes: vec![format!(
             "fractions of {rounds} rounds, within four standard errors. A seed is drawn with probability S/(L+U), or 1 if no \
              peer is live, and only if the live peer is not a seed or L < S. A peer that is drawn twice is contacted once"

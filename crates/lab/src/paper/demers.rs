@@ -1,7 +1,7 @@
 //! Demers et al. 1987, tables 1 to 3: residue, traffic and delay of rumor mongering among 1,000 sites.
 
 use super::mean::Mean;
-use super::{Paper, Verdict};
+use super::{Paper, Seeds, Verdict};
 use crate::epidemic::{Metrics, simulate};
 use crate::plot::{Axis, Curve, Plot, Point, Style};
 use bruit_rumor::{Config, Exchange, Stop};
@@ -113,14 +113,14 @@ impl Measured {
 /// Reproduces `table` on `threads` threads. Calls `done` after each run.
 ///
 /// `share` is the fraction to perform of the runs that the published precision requires.
-pub fn paper(table: Table, rules: Rules, share: f64, threads: usize, done: &mut dyn FnMut()) -> Paper {
+pub fn paper(table: Table, rules: Rules, share: f64, threads: usize, seeds: Seeds, done: &mut dyn FnMut()) -> Paper {
     let mut paper = Paper { source: source(table), ..Paper::default() };
     let mut points = Vec::new();
     for row in table.rows() {
         let config = table.config(row.k, rules);
         let runs = ((row.runs as f64 * share) as u64).max(20);
         let mut measured = Measured::default();
-        let run = |seed| simulate(&config, SITES, seed).expect("valid config");
+        let run = |i| simulate(&config, SITES, seeds.get(i)).expect("valid config");
         for (_, metrics) in each(0..runs, threads, run, |_, _| {
             done();
             true

@@ -1,7 +1,7 @@
 //! Demers et al. 1987, section 1.3: how fast push, pull and push-pull anti-entropy reach the last sites.
 
 use super::mean::Mean;
-use super::{Paper, Verdict};
+use super::{Paper, Seeds, Verdict};
 use crate::antientropy::{holders, item, nodes};
 use bruit_antientropy::{Config, Exchange};
 use bruit_kit::Set;
@@ -45,7 +45,7 @@ fn residue_after_cycle(exchange: Exchange, lacking: u32, seed: u64) -> f64 {
 }
 
 /// Runs each exchange mode `count` times from each initial condition. Calls `done` after each run.
-pub fn paper(count: u64, threads: usize, done: &mut dyn FnMut()) -> Paper {
+pub fn paper(count: u64, threads: usize, seeds: Seeds, done: &mut dyn FnMut()) -> Paper {
     let source = "Demers et al. 1987, section 1.3: fraction p of 1,000 sites that lack an item after one cycle of anti-entropy";
     let mut paper = Paper { source, ..Paper::default() };
     for ((name, exchange), lacking) in MODES.into_iter().flat_map(|mode| LACKING.map(|lacking| (mode, lacking))) {
@@ -53,7 +53,7 @@ pub fn paper(count: u64, threads: usize, done: &mut dyn FnMut()) -> Paper {
         for (_, share) in each(
             0..count,
             threads,
-            |seed| residue_after_cycle(exchange, lacking, seed),
+            |i| residue_after_cycle(exchange, lacking, seeds.get(i)),
             |_, _| {
                 done();
                 true

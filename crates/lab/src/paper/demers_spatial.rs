@@ -1,7 +1,7 @@
 //! Demers et al. 1987, section 3: partner selection by distance. Measures the growth of traffic per link on a line, and the load
 //! on the routers between subnets.
 
-use super::{Paper, Verdict};
+use super::{Paper, Seeds, Verdict};
 use crate::epidemic::{Epidemic, One};
 use bruit_rumor::{Config, Exchange, Rumor, Stop};
 use bruit_sim::cycles::{Complete, Cycles, Line, Overlay, Subnets};
@@ -85,16 +85,16 @@ pub fn run_subnets<O: Overlay>(overlay: O, nets: Subnets, seed: u64) -> SubnetRe
 }
 
 /// Runs the lines, with up to `sites` sites, and then the subnets. Calls `done` after each run.
-pub fn paper(sites: u32, threads: usize, done: &mut dyn FnMut()) -> Paper {
+pub fn paper(sites: u32, threads: usize, seeds: Seeds, done: &mut dyn FnMut()) -> Paper {
     let source = "Demers et al. 1987, section 3: partners chosen with a probability that falls as distance^-a";
     let mut paper = Paper { source, ..Paper::default() };
     let short = sites / 64;
     for Row { exponent, order, grows } in ROWS {
-        let line = |seed: u64| Line { n: if seed == 0 { short } else { sites }, exponent };
+        let line = |i: u64| Line { n: if i == 0 { short } else { sites }, exponent };
         let measured = each(
             0..2,
             threads,
-            |seed| traffic(line(seed), seed),
+            |i| traffic(line(i), seeds.get(i)),
             |_, _| {
                 done();
                 true
@@ -117,9 +117,9 @@ pub fn paper(sites: u32, threads: usize, done: &mut dyn FnMut()) -> Paper {
             done();
             true
         };
-        let (load, last) = mean(each(0..RUNS, threads, |seed| run_subnets(nets, nets, seed), &mut progress));
+        let (load, last) = mean(each(0..RUNS, threads, |i| run_subnets(nets, nets, seeds.get(i)), &mut progress));
         let (uniform, uniform_last) =
-            mean(each(0..RUNS, threads, |seed| run_subnets(Complete(nets.n), nets, seed), &mut progress));
+            mean(each(0..RUNS, threads, |i| run_subnets(Complete(nets.n), nets, seeds.get(i)), &mut progress));
         let row =
             |claim: &str, measured, low, high| Verdict::range(format!("{size} subnets of {size}: {claim}"), measured, low, high);
         paper.verdicts.push(row("contacts per router per cycle", load, 1.8, 2.2));

@@ -1,7 +1,7 @@
 //! Gupta, Chandra, Goldszmidt 2001: SWIM's message load relative to the lower bound for any failure detector.
 
 use super::swim_false_positives::{failure_probability, probe_only_config};
-use super::{Paper, Verdict};
+use super::{Paper, Seeds, Verdict};
 use crate::members::solo;
 use bruit_sim::Solo;
 use bruit_sim::runner::each;
@@ -70,12 +70,12 @@ struct Measured {
 }
 
 /// Measures `probes` probes in groups of `n` members. Each group runs so briefly that no member is wrongly declared dead.
-fn measure(row: &Row, n: u32, probes: u32) -> Measured {
+fn measure(row: &Row, n: u32, probes: u32, seeds: Seeds) -> Measured {
     let periods = (probes / n).min(MAX_PERIODS);
     let groups = probes / n / periods;
     let (mut sent, mut failed) = (0, 0);
-    for seed in 0..groups {
-        let mut solo = solo(n, seed.into(), probe_only_config(row.helpers()));
+    for group in 0..groups {
+        let mut solo = solo(n, seeds.get(group.into()), probe_only_config(row.helpers()));
         solo.set_loss((row.loss * 1e6 + 0.5) as u32);
         solo.run(2 * PERIOD);
         solo.measure_bytes();
@@ -96,10 +96,10 @@ pub fn runs(sizes: &[u32]) -> u64 {
 }
 
 /// Measures `probes` probes for each requirement and each group size. Calls `done` after each run.
-pub fn paper(sizes: &[u32], probes: u32, threads: usize, done: &mut dyn FnMut()) -> Paper {
+pub fn paper(sizes: &[u32], probes: u32, threads: usize, seeds: Seeds, done: &mut dyn FnMut()) -> Paper {
     let run = |i: u64| {
         let n = sizes[i as usize % sizes.len()];
-        measure(&ROWS[i as usize / sizes.len()], n, probes)
+        measure(&ROWS[i as usize / sizes.len()], n, probes, seeds)
     };
     let measured: Vec<Measured> = each(0..runs(sizes), threads, run, |_, _| {
         done();

@@ -1,6 +1,6 @@
 //! Compares HyParView with Cyclon: the fraction of surviving nodes that a broadcast reaches after many nodes fail at once.
 
-use super::{Paper, Verdict};
+use super::{Paper, Seeds, Verdict};
 use crate::overlay::{Outcome, Protocol, Setup, run};
 use crate::plot::{Axis, Curve, Plot, Style};
 use bruit_sim::runner::each;
@@ -63,9 +63,9 @@ impl Scenario {
         }
     }
 
-    fn run(&self, size: Size) -> Outcome {
+    fn run(&self, size: Size, seed: u64) -> Outcome {
         let Size { nodes, items, .. } = size;
-        run(&Setup { fail_ppm: self.fail * 10_000, items, ..Setup::new(self.protocol, nodes) })
+        run(&Setup { fail_ppm: self.fail * 10_000, items, seed, ..Setup::new(self.protocol, nodes) })
     }
 
     fn verdict(&self, size: Size, outcome: &Outcome) -> Verdict {
@@ -77,8 +77,8 @@ impl Scenario {
 }
 
 /// Runs all scenarios on `threads` threads. Calls `done` after each run.
-pub fn paper(size: Size, threads: usize, done: &mut dyn FnMut()) -> Paper {
-    let run = |i: u64| SCENARIOS[i as usize].run(size);
+pub fn paper(size: Size, threads: usize, seeds: Seeds, done: &mut dyn FnMut()) -> Paper {
+    let run = |i: u64| SCENARIOS[i as usize].run(size, seeds.get(1));
     let outcomes = each(0..RUNS, threads, run, |_, _| {
         done();
         true

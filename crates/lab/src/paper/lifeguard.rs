@@ -1,6 +1,6 @@
 //! Dadgar, Phillips, Currey 2017, Lifeguard, section V: false positives caused by slow members.
 
-use super::{Paper, Verdict};
+use super::{Paper, Seeds, Verdict};
 use crate::members::solo;
 use bruit_proto::{Change, PeerId, Time};
 use bruit_sim::Stalls;
@@ -167,10 +167,10 @@ fn run_cell(detector: &Detector, slowness: Slowness, seed: u64) -> Tally {
 }
 
 /// Runs each detector over the grid with the same seeds and returns its totals. Calls `done` after each cell.
-pub fn sweep(detectors: &[Detector], size: &Size, threads: usize, done: &mut dyn FnMut()) -> Vec<Tally> {
+pub fn sweep(detectors: &[Detector], size: &Size, threads: usize, seeds: Seeds, done: &mut dyn FnMut()) -> Vec<Tally> {
     let grid = size.grid();
     let cells = grid.len();
-    let run = |i: u64| run_cell(&detectors[i as usize / cells], grid[i as usize % cells], 1 + i % cells as u64);
+    let run = |i: u64| run_cell(&detectors[i as usize / cells], grid[i as usize % cells], seeds.get(1 + i % cells as u64));
     let tallies = each(0..size.cells(detectors.len() as u64), threads, run, |_, _| {
         done();
         true
@@ -204,8 +204,8 @@ fn crash(config: &Config, seed: u64) -> [f64; 2] {
 }
 
 /// Returns the medians of the two times that [`crash`] measures, over `runs` crashes.
-pub(super) fn crashes(config: &Config, runs: u64, threads: usize, done: &mut dyn FnMut()) -> [f64; 2] {
-    let run = |seed| crash(config, seed);
+pub(super) fn crashes(config: &Config, runs: u64, threads: usize, seeds: Seeds, done: &mut dyn FnMut()) -> [f64; 2] {
+    let run = |i| crash(config, seeds.get(i));
     let runs = each(0..runs, threads, run, |_, _| {
         done();
         true
@@ -218,11 +218,11 @@ pub(super) fn crashes(config: &Config, runs: u64, threads: usize, done: &mut dyn
 }
 
 /// Runs each variant over the grid, then times crash detection among healthy members. Calls `done` after each run.
-pub fn paper(size: &Size, threads: usize, done: &mut dyn FnMut()) -> Paper {
+pub fn paper(size: &Size, threads: usize, seeds: Seeds, done: &mut dyn FnMut()) -> Paper {
     let source = "Dadgar, Phillips, Currey 2017, Lifeguard: 128 members, some slow for 120 s, alpha 5, beta 6";
     let mut paper = Paper { source, ..Paper::default() };
     let detectors = VARIANTS.each_ref().map(Variant::detector);
-    let tallies = sweep(&detectors, size, threads, done);
+    let tallies = sweep(&detectors, size, threads, seeds, done);
     let share = |part: u64, total: u64| part as f64 / total as f64;
     let mut row = |claim: &str, measured, low, high| paper.verdicts.push(Verdict::range(claim, measured, low, high));
     let swim = tallies[0];
@@ -247,7 +247,7 @@ pub fn paper(size: &Size, threads: usize, done: &mut dyn FnMut()) -> Paper {
     row("Lifeguard: packets relative to SWIM, published 1.106", packets, 1.05 - slack, 1.2 + slack);
     for which in [0, 4] {
         let name = VARIANTS[which].name;
-        let [first, all] = crashes(&detectors[which].config, size.crashes, threads, done);
+        let [first, all] = crashes(&detectors[which].config, size.crashes, threads, seeds, done);
         row(&format!("{name}: median time from crash to first detection, s"), first, 12.25 - 0.4, 12.25 + 0.4);
         row(&format!("{name}: further time until all members detect it, s"), all - first, 0.0, 0.6);
     }

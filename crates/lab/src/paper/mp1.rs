@@ -1,6 +1,6 @@
 //! Compares bruit with the log that a well-known gossip visualization replays: ten nodes, of which five fail at once.
 
-use super::{Paper, Verdict};
+use super::{Paper, Seeds, Verdict};
 use crate::cluster::{cluster, id, join, name};
 use bruit_proto::Change;
 use bruit_sim::Links;
@@ -99,8 +99,9 @@ impl Log {
 }
 
 /// Performs `runs` runs. Calls `done` after each.
-pub fn paper(runs: u64, threads: usize, done: &mut dyn FnMut()) -> Paper {
-    let logs = each(0..runs, threads, run, |_, _| {
+pub fn paper(runs: u64, threads: usize, seeds: Seeds, done: &mut dyn FnMut()) -> Paper {
+    let run_one = |i| run(seeds.get(i));
+    let logs = each(0..runs, threads, run_one, |_, _| {
         done();
         true
     });

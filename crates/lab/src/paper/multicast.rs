@@ -1,7 +1,7 @@
 //! Compares centralized multicast, tree multicast and gossip on the same workload with 10 to 100,000 nodes, and runs SRM's star.
 
 use super::mean::Mean;
-use super::{Paper, Verdict};
+use super::{Paper, Seeds, Verdict};
 use crate::multicast::{MailScenario, Outcome, TreeSetup, gossip, mail, overflow, requests, tree};
 use bruit_multicast::Repair;
 use bruit_sim::runner::each;
@@ -51,7 +51,7 @@ struct Measured {
 }
 
 struct Scenario {
-    run: fn(u32) -> Measured,
+    run: fn(u32, Seeds) -> Measured,
     check: fn(u32, &Measured, &mut Rows),
 }
 
@@ -73,7 +73,7 @@ impl Rows<'_> {
 
 const SCENARIOS: [Scenario; 14] = [
     Scenario {
-        run: |n| run_mail(n, MailScenario::NoFailure),
+        run: |n, seeds| run_mail(n, seeds, MailScenario::NoFailure),
         check: |n, measured, rows| {
             rows.exactly("centralized: messages sent by the root", measured.outcome.origin_sent, u64::from(n) - 1);
             // The root sends eight items per millisecond, and the link adds one millisecond. Progress is polled 200 times.
@@ -87,27 +87,27 @@ const SCENARIOS: [Scenario; 14] = [
         },
     },
     Scenario {
-        run: |n| run_mail(n, MailScenario::Crash),
+        run: |n, seeds| run_mail(n, seeds, MailScenario::Crash),
         check: |_, measured, rows| {
             let expected = measured.expected_misses.max(1);
             rows.exactly("centralized: nodes never reached, root crashes in its send loop", measured.outcome.missed, expected);
         },
     },
     Scenario {
-        run: |n| run_mail(n, MailScenario::PartialView(900_000)),
+        run: |n, seeds| run_mail(n, seeds, MailScenario::PartialView(900_000)),
         check: |_, measured, rows| {
             rows.exactly("centralized: nodes never reached, root knows 90 %", measured.outcome.missed, measured.expected_misses)
         },
     },
     Scenario {
-        run: |n| run_mail(n, MailScenario::Offline(100_000)),
+        run: |n, seeds| run_mail(n, seeds, MailScenario::Offline(100_000)),
         check: |_, measured, rows| {
             rows.exactly("centralized: nodes missed while offline", measured.outcome.missed, measured.expected_misses)
         },
     },
     Scenario {
-        run: |n| {
-            let (expected_misses, missed_before_repair) = overflow(n, OVERFLOW.0, OVERFLOW.1, 1);
+        run: |n, seeds| {
+            let (expected_misses, missed_before_repair) = overflow(n, OVERFLOW.0, OVERFLOW.1, seeds.get(1));
             Measured { expected_misses, missed_before_repair, ..Measured::default() }
         },
         check: |_, measured, rows| {
@@ -121,7 +121,7 @@ const SCENARIOS: [Scenario; 14] = [
         },
     },
     Scenario {
-        run: |n| run_mail(n, MailScenario::Acked),
+        run: |n, seeds| run_mail(n, seeds, MailScenario::Acked),
         check: |n, measured, rows| {
             rows.exactly(
                 "centralized: acknowledgements received by the root",
@@ -131,7 +131,7 @@ const SCENARIOS: [Scenario; 14] = [
         },
     },
     Scenario {
-        run: |n| run_tree(n, Repair::None, 0, false),
+        run: |n, seeds| run_tree(n, seeds, Repair::None, 0, false),
         check: |n, measured, rows| {
             rows.range("tree: maximum items sent by one node", measured.outcome.max_items as f64, 1.0, f64::from(FAN_OUT));
             rows.exactly("tree: nodes missed, no failures", measured.outcome.missed, 0);
@@ -140,26 +140,32 @@ const SCENARIOS: [Scenario; 14] = [
         },
     },
     Scenario {
-        run: |n| run_tree(n, Repair::None, 0, true),
+        run: |n, seeds| run_tree(n, seeds, Repair::None, 0, true),
         check: |_, measured, rows| cut_off(measured, measured.expected_misses, "no repair", rows),
     },
-    Scenario { run: |n| run_tree(n, Repair::ACK, 0, true), check: |_, measured, rows| cut_off(measured, 0, "ACK", rows) },
-    Scenario { run: |n| run_tree(n, Repair::NAK, 0, true), check: |_, measured, rows| cut_off(measured, 0, "NAK", rows) },
     Scenario {
-        run: |n| run_tree(n, Repair::None, LOSS_PPM, false),
+        run: |n, seeds| run_tree(n, seeds, Repair::ACK, 0, true),
+        check: |_, measured, rows| cut_off(measured, 0, "ACK", rows),
+    },
+    Scenario {
+        run: |n, seeds| run_tree(n, seeds, Repair::NAK, 0, true),
+        check: |_, measured, rows| cut_off(measured, 0, "NAK", rows),
+    },
+    Scenario {
+        run: |n, seeds| run_tree(n, seeds, Repair::None, LOSS_PPM, false),
         check: |_, measured, rows| {
             rows.range("tree: nodes missed, 5 % loss, no repair", measured.outcome.missed as f64, 1.0, f64::INFINITY);
         },
     },
     Scenario {
-        run: |n| run_tree(n, Repair::ACK, LOSS_PPM, false),
+        run: |n, seeds| run_tree(n, seeds, Repair::ACK, LOSS_PPM, false),
         check: |_, measured, rows| {
             rows.exactly("tree: nodes missed, 5 % loss, ACK", measured.outcome.missed, 0);
             rows.range("tree: control messages per node, ACK", measured.outcome.control, 0.9, 1.6);
         },
     },
     Scenario {
-        run: |n| run_tree(n, Repair::NAK, LOSS_PPM, false),
+        run: |n, seeds| run_tree(n, seeds, Repair::NAK, LOSS_PPM, false),
         check: |n, measured, rows| {
             rows.exactly("tree: nodes missed, 5 % loss, NAK", measured.outcome.missed, 0);
             // Each of the eight session messages travels down the tree until it is lost, for at most 0.8 log2 n hops.
@@ -168,7 +174,9 @@ const SCENARIOS: [Scenario; 14] = [
         },
     },
     Scenario {
-        run: |n| combine_seeds(n, |seed| Measured { outcome: gossip(n, LOSS_PPM, 100_000, seed), ..Measured::default() }),
+        run: |n, seeds| {
+            combine_seeds(n, seeds, |seed| Measured { outcome: gossip(n, LOSS_PPM, 100_000, seed), ..Measured::default() })
+        },
         check: |_, measured, rows| {
             rows.exactly("gossip: nodes missed, 5 % loss, root and 10 % of nodes crash", measured.outcome.missed, 0);
             rows.range("gossip: items sent per node", measured.outcome.items, 0.8, 2.0);
@@ -179,35 +187,35 @@ const SCENARIOS: [Scenario; 14] = [
     },
 ];
 
-fn run_mail(n: u32, scenario: MailScenario) -> Measured {
-    let (outcome, expected_misses) = mail(n, scenario, 1);
+fn run_mail(n: u32, seeds: Seeds, scenario: MailScenario) -> Measured {
+    let (outcome, expected_misses) = mail(n, scenario, seeds.get(1));
     Measured { outcome, expected_misses, missed_before_repair: 0 }
 }
 
 /// Runs a tree scenario. With packet loss the result is random, so it is repeated until a thousand nodes have been simulated.
-fn run_tree(n: u32, repair: Repair, loss_ppm: u32, fails: bool) -> Measured {
+fn run_tree(n: u32, seeds: Seeds, repair: Repair, loss_ppm: u32, fails: bool) -> Measured {
     let run = |seed| {
         let (outcome, expected_misses, missed_before_repair) =
             tree(n, TreeSetup { fan_out: FAN_OUT, repair, loss_ppm, fails, declared_down: fails }, seed);
         Measured { outcome, expected_misses, missed_before_repair }
     };
-    if loss_ppm == 0 { run(1) } else { combine_seeds(n, run) }
+    if loss_ppm == 0 { run(seeds.get(1)) } else { combine_seeds(n, seeds, run) }
 }
 
 /// Combines the runs of several seeds: sums the missed nodes, takes the maximum load, and averages time and messages per node.
-fn combine_seeds(n: u32, run: impl Fn(u64) -> Measured) -> Measured {
-    let seeds = u64::from((MIN_NODES / n).max(1));
-    let mut all = run(1);
-    for seed in 2..=seeds {
-        let measured = run(seed).outcome;
+fn combine_seeds(n: u32, seeds: Seeds, run: impl Fn(u64) -> Measured) -> Measured {
+    let count = u64::from((MIN_NODES / n).max(1));
+    let mut all = run(seeds.get(1));
+    for i in 2..=count {
+        let measured = run(seeds.get(i)).outcome;
         let sum = &mut all.outcome;
         (sum.missed, sum.items, sum.control) =
             (sum.missed + measured.missed, sum.items + measured.items, sum.control + measured.control);
         (sum.max_items, sum.last) = (sum.max_items.max(measured.max_items), sum.last + measured.last);
     }
-    all.outcome.last /= seeds as u32;
-    all.outcome.items /= seeds as f64;
-    all.outcome.control /= seeds as f64;
+    all.outcome.last /= count as u32;
+    all.outcome.items /= count as f64;
+    all.outcome.control /= count as f64;
     all
 }
 
@@ -221,13 +229,13 @@ fn cut_off(measured: &Measured, expected_missed: u64, repair: &str, rows: &mut R
 }
 
 /// Runs every scenario at every size, then the SRM stars. Calls `done` after each run.
-pub fn paper(runs: &Runs, threads: usize, done: &mut dyn FnMut()) -> Paper {
+pub fn paper(runs: &Runs, threads: usize, seeds: Seeds, done: &mut dyn FnMut()) -> Paper {
     let source = "multicast of one item by direct mail (Demers et al. 1987), along a tree (RMTP 1996, SRM 1997) and by gossip";
     let mut paper = Paper { source, ..Paper::default() };
     let scenarios = SCENARIOS.len() as u64;
     let numbers = 0..runs.sizes.len() as u64 * scenarios;
     let size = |number: u64| runs.sizes[(number / scenarios) as usize];
-    let run = |number: u64| (SCENARIOS[(number % scenarios) as usize].run)(size(number));
+    let run = |number: u64| (SCENARIOS[(number % scenarios) as usize].run)(size(number), seeds);
     let mut measured = each(numbers, threads, run, |_, _| {
         done();
         true
@@ -239,7 +247,7 @@ pub fn paper(runs: &Runs, threads: usize, done: &mut dyn FnMut()) -> Paper {
         (SCENARIOS[(number % scenarios) as usize].check)(n, measured, &mut Rows { n, verdicts: &mut paper.verdicts });
     }
     for (members, c2, runs) in runs.stars.iter().copied() {
-        star(&mut paper, (members, c2, runs), threads, done);
+        star(&mut paper, (members, c2, runs), threads, seeds, done);
     }
     paper.notes.extend([
         format!(
@@ -259,9 +267,9 @@ pub fn paper(runs: &Runs, threads: usize, done: &mut dyn FnMut()) -> Paper {
 }
 
 /// Checks Floyd et al. 1997: in a star of G members, a loss at the source causes 1 + (G - 2) / C2 repair requests.
-fn star(paper: &mut Paper, (members, c2, runs): (u32, u32, u64), threads: usize, done: &mut dyn FnMut()) {
+fn star(paper: &mut Paper, (members, c2, runs): (u32, u32, u64), threads: usize, seeds: Seeds, done: &mut dyn FnMut()) {
     let [mut request_count, mut repair_count, mut missed] = [Mean::default(); 3];
-    let run = |seed| requests(members, c2, seed);
+    let run = |i| requests(members, c2, seeds.get(i));
     for (_, measured) in each(0..runs, threads, run, |_, _| {
         done();
         true

@@ -5,7 +5,7 @@ mod silence;
 mod stats;
 mod trace;
 
-use super::{Paper, Verdict};
+use super::{Paper, Seeds, Verdict};
 use crate::plot::{Axis, Curve, Plot, Point, Style};
 use bruit_kit::ArrivalWindow;
 use bruit_proto::Duration;
@@ -44,9 +44,9 @@ const WARMUP: Duration = Duration::from_secs(600);
 
 /// Checks both variants: Cassandra's exponential distribution on gossiping nodes, and the paper's normal
 /// distribution on the trace.
-pub fn paper() -> Paper {
-    let silence = Silence::measure(WARMUP);
-    let trace = Trace::published();
+pub fn paper(seeds: Seeds) -> Paper {
+    let silence = Silence::measure(WARMUP, seeds.get(1));
+    let trace = Trace::published(seeds.get(1));
     let measured = Stats::of(&trace, ArrivalWindow::WINDOW, &MISTAKES.map(|row| row.0));
     let mut verdicts = silence.verdicts().to_vec();
     verdicts.extend(measured.trace_verdicts());

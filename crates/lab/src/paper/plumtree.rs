@@ -1,6 +1,6 @@
 //! Plumtree over HyParView: payloads per broadcast, and hops and latency to the last node.
 
-use super::{Paper, Verdict};
+use super::{Paper, Seeds, Verdict};
 use crate::overlay::{Item, Outcome, Protocol, Setup, run};
 use bruit_sim::runner::each;
 use std::time::Duration;
@@ -23,8 +23,8 @@ fn mean_latency_ms(outcome: &Outcome) -> f64 {
 }
 
 /// Performs all runs on `threads` threads, the first two with `nodes` nodes. Calls `done` after each run.
-pub fn paper(nodes: u32, threads: usize, done: &mut dyn FnMut()) -> Paper {
-    let setup = |nodes| Setup::new(Protocol::Plumtree { passive: 100 }, nodes);
+pub fn paper(nodes: u32, threads: usize, seeds: Seeds, done: &mut dyn FnMut()) -> Paper {
+    let setup = |nodes| Setup { seed: seeds.get(1), ..Setup::new(Protocol::Plumtree { passive: 100 }, nodes) };
     let setups = [
         Setup { one_sender: true, ..setup(nodes) },
         setup(nodes),

@@ -1,7 +1,7 @@
 //! The gossip lecture of the University of Illinois (I. Gupta, CS 425): b pushes per round, with and without packet loss.
 
 use super::mean::Mean;
-use super::{Paper, Verdict};
+use super::{Paper, Seeds, Verdict};
 use crate::epidemic::Epidemic;
 use bruit_rumor::{Config, Exchange, Stop};
 use bruit_sim::cycles::Complete;
@@ -46,11 +46,11 @@ pub struct Measured {
 
 impl Measured {
     /// Averages `runs` runs with `contacts` contacts per node and round. Calls `done` after each run.
-    pub fn of(runs: u64, threads: usize, contacts: u32, loss_ppm: u32, done: &mut dyn FnMut()) -> Measured {
+    pub fn of(runs: u64, threads: usize, seeds: Seeds, contacts: u32, loss_ppm: u32, done: &mut dyn FnMut()) -> Measured {
         let all = each(
             0..runs,
             threads,
-            |seed| uninformed(contacts, loss_ppm, seed),
+            |i| uninformed(contacts, loss_ppm, seeds.get(i)),
             |_, _| {
                 done();
                 true
@@ -91,12 +91,12 @@ impl Measured {
 }
 
 /// Performs `runs` runs of each row. Calls `done` after each.
-pub fn paper(runs: u64, threads: usize, done: &mut dyn FnMut()) -> Paper {
+pub fn paper(runs: u64, threads: usize, seeds: Seeds, done: &mut dyn FnMut()) -> Paper {
     let source = "I. Gupta, CS 425, gossip: c ln n rounds of b pushes inform y = (n+1) - n^-(cb-2) nodes; 1,000 nodes";
     let mut paper = Paper { source, ..Paper::default() };
     let n = f64::from(NODES);
     for (b, c) in ROWS {
-        let measured = Measured::of(runs, threads, b, 0, done);
+        let measured = Measured::of(runs, threads, seeds, b, 0, done);
         let (rounds, contacts) = (libm::ceil(c * libm::log(n)) as usize, f64::from(b));
         let formula = 1.0 - libm::pow(n, 2.0 - c * contacts) / n;
         let claim = format!("b={b} c={c}: fraction informed after {rounds} rounds, formula {formula:.6}");
@@ -114,7 +114,7 @@ pub fn paper(runs: u64, threads: usize, done: &mut dyn FnMut()) -> Paper {
         ));
     }
     for b in LOSSY_CONTACTS {
-        let [lossy, half] = [(b, LOSS_PPM), (b / 2, 0)].map(|(b, loss)| Measured::of(runs, threads, b, loss, done));
+        let [lossy, half] = [(b, LOSS_PPM), (b / 2, 0)].map(|(b, loss)| Measured::of(runs, threads, seeds, b, loss, done));
         let claim = format!("b={b}, 50 % loss: rounds to inform all nodes, minus the rounds for b={} without loss", b / 2);
         let slack = 0.5 + 4.0 * lossy.last.error();
         paper.verdicts.push(Verdict::range(claim, lossy.last.mean() - half.last.mean(), -slack, slack));

@@ -1,7 +1,7 @@
 //! The cost of reconciling a million items between two nodes with each anti-entropy method, compared with the analytical
 //! expectation and the information-theoretic lower bound.
 
-use super::{Paper, Verdict};
+use super::{Paper, Seeds, Verdict};
 use crate::antientropy::pair::{Age, Cost, RECENT_WINDOW, Setup, common, reconcile};
 use bruit_antientropy::{Compare, Config};
 use bruit_sim::runner::each;
@@ -63,11 +63,11 @@ const METHODS: [Method; 6] = [
 pub const RUNS: u64 = 3 * METHODS.len() as u64 + 6;
 
 /// Reconciles two nodes with each method. Calls `done` after each run.
-pub fn paper(size: Size, threads: usize, done: &mut dyn FnMut()) -> Paper {
+pub fn paper(size: Size, threads: usize, seeds: Seeds, done: &mut dyn FnMut()) -> Paper {
     let source = "Demers et al. 1987, section 1.3, and Merkle trees: bytes and round trips of two nodes that differ in d items";
     let mut paper = Paper { source, ..Paper::default() };
     let (narrow, wide) = (common::<0>(size.items), common::<16>(size.items));
-    let setup = |i: u64, differ, age| Setup { items: size.items, differ, age, seed: 1 + i, count_items: true };
+    let setup = |i: u64, differ, age| Setup { items: size.items, differ, age, seed: seeds.get(1 + i), count_items: true };
     let run = |i: u64| {
         let (method, k) = ((i / 3) as usize, (i % 3) as usize);
         let setup = |age| setup(i, size.differ[k], age);

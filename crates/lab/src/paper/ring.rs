@@ -3,7 +3,7 @@
 mod scheme;
 mod table;
 
-use super::{Paper, Verdict};
+use super::{Paper, Seeds, Verdict};
 use bruit_proto::{PeerId, mix};
 use bruit_ring::Ring;
 use bruit_sim::runner::each;
@@ -45,7 +45,7 @@ const TRACK_ONE_IN: u32 = 4;
 /// A scheme's name, with the functions that run it and compute its bounds.
 struct Row {
     name: &'static str,
-    run: fn(u32, u32, u32, Clock<'_>) -> Batch,
+    run: fn(u32, u32, u32, Seeds, Clock<'_>) -> Batch,
     bounds: fn(f64, f64, f64) -> Bounds,
 }
 
@@ -65,10 +65,10 @@ struct Batch {
     moved: [u32; 2],
 }
 
-fn run<S: Scheme>(n: u32, keys: u32, batch: u32, clock: Clock<'_>) -> Batch {
+fn run<S: Scheme>(n: u32, keys: u32, batch: u32, seeds: Seeds, clock: Clock<'_>) -> Batch {
     let owners = |nodes: &[PeerId], keys: u32, first: u32| {
         let mut scheme = S::of(nodes, keys);
-        (first..first + keys).map(move |key| scheme.owner(mix(key.into())).0 as u16)
+        (first..first + keys).map(move |key| scheme.owner(mix(seeds.get(key.into()))).0 as u16)
     };
     let nodes = |first: u32, n: u32| (first..first + n).map(|id| PeerId(id.into())).collect::<Vec<_>>();
     let lookups = owners(&nodes(1, n), keys, batch * keys);
@@ -93,13 +93,13 @@ fn run<S: Scheme>(n: u32, keys: u32, batch: u32, clock: Clock<'_>) -> Batch {
 const PUBLISHED_STD_DEV: [(u64, f64); 3] = [(10, 0.3151810), (100, 0.0996996), (1000, 0.0315723)];
 
 /// Runs each scheme at each cluster size. Calls `done` after each run.
-pub fn paper(size: Size, threads: usize, clock: Clock<'_>, done: &mut dyn FnMut()) -> Paper {
+pub fn paper(size: Size, threads: usize, seeds: Seeds, clock: Clock<'_>, done: &mut dyn FnMut()) -> Paper {
     let source =
         "Karger 1997, Thaler 1998, Lamping 2014, Eisenbud 2016, Mirrokni 2018: consistent hashing compared with bruit's ring";
     let batch = |i: u64| {
         let (cluster, batch) = ((i / u64::from(BATCHES)) as usize, (i % u64::from(BATCHES)) as u32);
         let (scheme, n) = (&SCHEMES[cluster / size.nodes.len()], size.nodes[cluster % size.nodes.len()]);
-        (scheme.run)(n, size.keys / BATCHES, batch, clock)
+        (scheme.run)(n, size.keys / BATCHES, batch, seeds, clock)
     };
     let batches = each(0..size.runs(), threads, batch, |_, _| {
         done();

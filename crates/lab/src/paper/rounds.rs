@@ -1,7 +1,7 @@
 //! The number of rounds until a rumor reaches all nodes by push, pull and push-pull, compared with the published formulas.
 
 use super::mean::Mean;
-use super::{Paper, Verdict};
+use super::{Paper, Seeds, Verdict};
 use crate::epidemic::simulate_until_all_informed;
 use crate::plot::{Axis, Curve, Plot, Point, Style};
 use bruit_rumor::{Config, Exchange, Stop};
@@ -45,7 +45,7 @@ const MODES: [Mode; 3] = [
 ];
 
 /// Measures each exchange mode at each of `sizes`, given as exponents of two. Calls `done` after each run.
-pub fn paper(sizes: &[u32], runs: u64, threads: usize, done: &mut dyn FnMut()) -> Paper {
+pub fn paper(sizes: &[u32], runs: u64, threads: usize, seeds: Seeds, done: &mut dyn FnMut()) -> Paper {
     let source = "Pittel 1987; Karp et al. 2000; Doerr, Kostrygin 2017: rounds to inform all nodes, if no node loses interest";
     let note = "for every n, push takes 1.1 to 1.5 rounds more than its formula and pull 0.5 to 1.25: the theorems' O(1) term";
     let mut paper = Paper { source, notes: vec![note.into()], ..Paper::default() };
@@ -53,7 +53,7 @@ pub fn paper(sizes: &[u32], runs: u64, threads: usize, done: &mut dyn FnMut()) -
     for (mode, hue) in MODES.iter().zip(0..) {
         let mut points = Vec::new();
         for size in sizes {
-            let (x, measured) = (f64::from(1u32 << size), mode.rounds(*size, runs, threads, done));
+            let (x, measured) = (f64::from(1u32 << size), mode.rounds(*size, runs, threads, seeds, done));
             // Rounds are integers, so even identical runs determine the mean only to within half a round each.
             let min_error = 0.5 / (runs_for_size(*size, runs) as f64).sqrt();
             let (formula, slack) = ((mode.formula)(x), 4.0 * measured.error().max(min_error));
@@ -74,10 +74,10 @@ pub fn paper(sizes: &[u32], runs: u64, threads: usize, done: &mut dyn FnMut()) -
 
 impl Mode {
     /// Returns the mean number of rounds to inform 2^`size` nodes.
-    fn rounds(&self, size: u32, runs: u64, threads: usize, done: &mut dyn FnMut()) -> Mean {
+    fn rounds(&self, size: u32, runs: u64, threads: usize, seeds: Seeds, done: &mut dyn FnMut()) -> Mean {
         // The counter limit is never reached, so rumors stay hot.
         let config = Config { exchange: self.exchange, stop: Stop::Counter { feedback: true, k: 1000 }, ..Config::default() };
-        let run = |seed| simulate_until_all_informed(&config, 1 << size, seed).expect("valid config");
+        let run = |i| simulate_until_all_informed(&config, 1 << size, seeds.get(i)).expect("valid config");
         let mut last = Mean::default();
         for (_, metrics) in each(0..runs_for_size(size, runs), threads, run, |_, _| {
             done();

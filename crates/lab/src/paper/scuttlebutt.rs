@@ -3,7 +3,7 @@
 mod cluster;
 mod precise;
 
-use super::{Paper, Verdict};
+use super::{Paper, Seeds, Verdict};
 use crate::plot::{Axis, Curve, Plot, Style};
 use bruit_sim::runner;
 use bruit_state::{Order, State};
@@ -149,11 +149,11 @@ pub fn runs(each: u64) -> u64 {
 /// Performs `each` runs per ordering on `threads` threads. Calls `done` after each run.
 ///
 /// `tolerance` is the accepted relative difference from the re-run.
-pub fn paper(each: u64, tolerance: f64, threads: usize, done: &mut dyn FnMut()) -> Paper {
+pub fn paper(each: u64, tolerance: f64, threads: usize, seeds: Seeds, done: &mut dyn FnMut()) -> Paper {
     // The runs of each row come first, followed by the runs with unbounded messages.
     let run_one = |i: u64| match ROWS.get((i / each) as usize) {
-        Some(row) => run(Setup::PUBLISHED, row.strategy, 1 + i % each),
-        None => steady(1 + i % each),
+        Some(row) => run(Setup::PUBLISHED, row.strategy, seeds.get(1 + i % each)),
+        None => steady(seeds.get(1 + i % each)),
     };
     let series = runner::each(0..runs(each), threads, run_one, |_, _| {
         done();

@@ -1,6 +1,6 @@
 //! Rounds until a broadcast reaches all members: compares the formula of Serf's convergence page with simulated SWIM updates.
 
-use super::{Paper, Verdict};
+use super::{Paper, Seeds, Verdict};
 use crate::members::solo;
 use crate::plot::{Axis, Curve, Plot, Style};
 use bruit_proto::Tags;
@@ -77,7 +77,7 @@ pub fn runs(sizes: &[u32], runs: u64) -> u64 {
 }
 
 /// Runs `runs` broadcasts for each group size, without and with loss. Calls `done` after each.
-pub fn paper(sizes: &[u32], runs: u64, threads: usize, done: &mut dyn FnMut()) -> Paper {
+pub fn paper(sizes: &[u32], runs: u64, threads: usize, seeds: Seeds, done: &mut dyn FnMut()) -> Paper {
     let source = "Serf's convergence page: rounds to inform 99.99 % of members with fan-out 3, against memberlist's rules \
                   in strict rounds";
     let mut paper = Paper { source, notes: vec![NOTE.into()], ..Paper::default() };
@@ -89,7 +89,7 @@ pub fn paper(sizes: &[u32], runs: u64, threads: usize, done: &mut dyn FnMut()) -
             for (_, round) in each(
                 0..runs,
                 threads,
-                |seed| rounds(n, loss_ppm, seed),
+                |i| rounds(n, loss_ppm, seeds.get(i)),
                 |_, _| {
                     done();
                     true

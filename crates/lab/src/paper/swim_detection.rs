@@ -1,7 +1,7 @@
 //! Das, Gupta, Motivala 2002, sections 3.1 and 4.3: SWIM's time to detect a crash, and its message load.
 
 use super::mean::Mean;
-use super::{Paper, Verdict};
+use super::{Paper, Seeds, Verdict};
 use crate::members::{published, solo};
 use bruit_proto::Rng;
 use bruit_sim::runner::each;
@@ -135,7 +135,7 @@ pub fn suspected_after(config: &Config, seed: u64) -> f64 {
 }
 
 /// Records groups without failures, then times `runs` crashes for each probe order. Calls `done` after each crash.
-pub fn paper(runs: u64, threads: usize, done: &mut dyn FnMut()) -> Paper {
+pub fn paper(runs: u64, threads: usize, seeds: Seeds, done: &mut dyn FnMut()) -> Paper {
     let source = "Das, Gupta, Motivala 2002, SWIM: a crash is detected after e/(e-1) periods, at constant load per member";
     let mut paper = Paper { source, ..Paper::default() };
     let mut row = |claim: String, measured, low, high| paper.verdicts.push(Verdict::range(claim, measured, low, high));
@@ -144,7 +144,7 @@ pub fn paper(runs: u64, threads: usize, done: &mut dyn FnMut()) -> Paper {
     let expected_periods = e / (e - 1.0);
     let groups = [("independent orders", published(), 1.0), ("shared order", ours.clone(), 7.0 / 12.0)];
     for (name, config, expected) in groups {
-        let log = record_pings(MEMBERS, config.clone(), 1);
+        let log = record_pings(MEMBERS, config.clone(), seeds.get(1));
         let waits = log.waits();
         if name == "independent orders" {
             row(
@@ -163,7 +163,7 @@ pub fn paper(runs: u64, threads: usize, done: &mut dyn FnMut()) -> Paper {
         for (_, wait) in each(
             0..runs,
             threads,
-            |seed| suspected_after(&config, seed),
+            |i| suspected_after(&config, seeds.get(i)),
             |_, _| {
                 done();
                 true
@@ -176,12 +176,12 @@ pub fn paper(runs: u64, threads: usize, done: &mut dyn FnMut()) -> Paper {
         let claim = format!("{name}: periods from crash to first suspicion, {CRASH_GROUP} members");
         row(claim, first.mean(), 0.0, expected + 1.0 + slack);
     }
-    let small = record_pings(10, published(), 1).load;
+    let small = record_pings(10, published(), seeds.get(1)).load;
     row(String::from("independent orders: messages per member per period, 10 members"), small, 1.95, 2.05);
     let bound = f64::from(2 * (SMALL_GROUP - 1) - 1);
     let claim = format!("independent orders: periods between pings of one target, {SMALL_GROUP} members, at most 2(N-1)-1");
     // With an independent order for each pass, the longest gap comes close to the bound.
-    row(claim, longest_gap(published(), 1, 6 * SMALL_GROUP).into(), 0.8 * bound, bound);
+    row(claim, longest_gap(published(), seeds.get(1), 6 * SMALL_GROUP).into(), 0.8 * bound, bound);
     paper.notes = NOTES.map(Into::into).to_vec();
     paper
 }

@@ -1,7 +1,7 @@
 //! Das, Gupta, Motivala 2002, section 3.1: how often packet loss makes SWIM's probe of a healthy member fail.
 
 use super::mean::Mean;
-use super::{Paper, Verdict};
+use super::{Paper, Seeds, Verdict};
 use crate::members::{published, solo};
 use bruit_proto::PeerId;
 use bruit_sim::runner::each;
@@ -62,7 +62,7 @@ fn run(q: f64, k: u32, seed: u64) -> (u64, u64) {
 }
 
 /// Reproduces the table, with enough runs for a relative error within `tolerance`. Calls `done` after each run.
-pub fn paper(tolerance: f64, threads: usize, done: &mut dyn FnMut()) -> Paper {
+pub fn paper(tolerance: f64, threads: usize, seeds: Seeds, done: &mut dyn FnMut()) -> Paper {
     let source = "Das, Gupta, Motivala 2002, SWIM: false positives of a probe, 1,000 members";
     let mut paper = Paper { source, ..Paper::default() };
     let per_run = f64::from(MEMBERS) * PERIODS as f64;
@@ -71,7 +71,7 @@ pub fn paper(tolerance: f64, threads: usize, done: &mut dyn FnMut()) -> Paper {
         for (_, measured) in each(
             0..runs_of(q, k, tolerance),
             threads,
-            |seed| run(q, k, seed),
+            |i| run(q, k, seeds.get(i)),
             |_, _| {
                 done();
                 true

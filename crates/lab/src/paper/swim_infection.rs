@@ -1,7 +1,7 @@
 //! Das, Gupta, Motivala 2002, section 4.1 and figure 3b: dissemination of an update that is only piggybacked on pings and acks.
 
 use super::mean::Mean;
-use super::{Paper, Verdict};
+use super::{Paper, Seeds, Verdict};
 use crate::epidemic::simulate_until_all_informed;
 use crate::members::{published, solo};
 use bruit_proto::{Protocol, Tags};
@@ -84,7 +84,7 @@ pub fn runs(runs: u64) -> u64 {
 }
 
 /// Performs `runs` runs of each scenario. Calls `done` after each.
-pub fn paper(runs: u64, threads: usize, done: &mut dyn FnMut()) -> Paper {
+pub fn paper(runs: u64, threads: usize, seeds: Seeds, done: &mut dyn FnMut()) -> Paper {
     let source = "Das, Gupta, Motivala 2002, SWIM: updates piggybacked on pings and acks";
     let mut paper = Paper { source, ..Paper::default() };
     for (n, published) in STRICT_ROUNDS {
@@ -95,7 +95,7 @@ pub fn paper(runs: u64, threads: usize, done: &mut dyn FnMut()) -> Paper {
         for (_, metrics) in each(
             0..runs,
             threads,
-            |seed| simulate_until_all_informed(&config, n, seed),
+            |i| simulate_until_all_informed(&config, n, seeds.get(i)),
             |_, _| {
                 done();
                 true
@@ -112,7 +112,7 @@ pub fn paper(runs: u64, threads: usize, done: &mut dyn FnMut()) -> Paper {
         for (_, metrics) in each(
             0..runs,
             threads,
-            |seed| track_update(n, retransmit, synchronised, seed),
+            |i| track_update(n, retransmit, synchronised, seeds.get(i)),
             |_, _| {
                 done();
                 true

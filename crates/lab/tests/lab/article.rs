@@ -1,6 +1,7 @@
 //! Checks that every claim of `bruit lab article` holds in quick mode.
 
 use bruit_lab::article::*;
+use bruit_lab::paper::Seeds;
 #[track_caller]
 fn claim(name: &str) -> &'static Claim {
     CLAIMS.iter().find(|claim| claim.name == name).expect(name)
@@ -9,7 +10,7 @@ fn claim(name: &str) -> &'static Claim {
 #[track_caller]
 fn holds(names: &[&str]) {
     for name in names {
-        let row = claim(name).run(Effort { quick: true, threads: 2 });
+        let row = claim(name).run(Effort { quick: true, threads: 2, seeds: Seeds::default() });
         assert!(row.ok, "{row:#?}");
     }
 }
@@ -65,12 +66,12 @@ fn claim_names_are_unique_and_results_are_independent_of_thread_count() {
     names.sort_unstable();
     names.dedup();
     assert_eq!(names.len(), CLAIMS.len());
-    let run = |threads| claim("rumor-residue").run(Effort { quick: true, threads });
+    let run = |threads| claim("rumor-residue").run(Effort { quick: true, threads, seeds: Seeds::default() });
     assert_eq!(run(1), run(3));
 }
 
 #[test]
 fn claim_without_verdicts_does_not_hold() {
     let empty = Claim { measure: |_| Vec::new(), ..*claim("rumor-ends") };
-    assert!(!empty.run(Effort { quick: true, threads: 1 }).ok);
+    assert!(!empty.run(Effort { quick: true, threads: 1, seeds: Seeds::default() }).ok);
 }

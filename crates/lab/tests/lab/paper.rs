@@ -1,12 +1,13 @@
 //! Published results, reproduced at small sizes.
 
 mod averaging {
+    use bruit_lab::paper::Seeds;
     use bruit_lab::paper::averaging::*;
     use bruit_proto::Rng;
 
     #[test]
     fn variance_factors_match_and_only_flow_updating_tolerates_loss() {
-        let paper = paper(Size::QUICK, &mut || ());
+        let paper = paper(Size::QUICK, Seeds::default(), &mut || ());
         assert!(paper.holds(), "{paper:#?}");
     }
 
@@ -22,23 +23,25 @@ mod averaging {
 }
 
 mod beat_lifeguard {
+    use bruit_lab::paper::Seeds;
     use bruit_lab::paper::beat_lifeguard::*;
     use bruit_lab::paper::lifeguard::Size;
 
     #[test]
     fn detects_faster_than_lifeguard_with_no_more_false_positives() {
-        let paper = paper(&Size::QUICK, 2, &mut || ());
+        let paper = paper(&Size::QUICK, 2, Seeds::default(), &mut || ());
         assert!(paper.holds(), "{paper:#?}");
     }
 }
 
 mod cassandra_round {
+    use bruit_lab::paper::Seeds;
     use bruit_lab::paper::Verdict;
     use bruit_lab::paper::cassandra_round::*;
 
     #[test]
     fn pick_frequencies_match_cassandra() {
-        let paper = paper(ROUNDS);
+        let paper = paper(ROUNDS, Seeds::default());
         let missed: Vec<_> = paper.verdicts.iter().filter(|verdict| !verdict.ok).collect();
         assert!(missed.is_empty(), "{missed:#?}");
         assert_eq!(paper.verdicts.len(), 3 * 5 + 3);
@@ -48,7 +51,7 @@ mod cassandra_round {
     #[test]
     fn wrong_probability_is_detected() {
         let [_, third, ..] = &SCENARIOS;
-        let measured = third.run(ROUNDS).seed;
+        let measured = third.run(ROUNDS, 1).seed;
         assert!(Verdict::share("", measured, ROUNDS, third.seed()).ok);
         assert!(!Verdict::share("", measured, ROUNDS, third.seed() * 1.1).ok);
     }
@@ -66,11 +69,12 @@ mod cassandra_wiki {
 
 mod demers_antientropy {
     use bruit_antientropy::Exchange;
+    use bruit_lab::paper::Seeds;
     use bruit_lab::paper::demers_antientropy::*;
 
     #[test]
     fn residue_follows_the_recurrences() {
-        let paper = paper(6, 2, &mut || ());
+        let paper = paper(6, 2, Seeds::default(), &mut || ());
         assert!(paper.holds(), "{paper:#?}");
         // The paper's point: when few sites lack the item, pull is far better than push.
         assert!(expected_residue(Exchange::Pull, 0.03) < expected_residue(Exchange::Push, 0.03) / 10.0);
@@ -78,12 +82,13 @@ mod demers_antientropy {
 }
 
 mod demers_spatial {
+    use bruit_lab::paper::Seeds;
     use bruit_lab::paper::demers_spatial::*;
     use bruit_sim::cycles::{Complete, Subnets};
 
     #[test]
     fn link_traffic_grows_as_published_and_router_load_is_constant() {
-        let paper = paper(1 << 12, 2, &mut || ());
+        let paper = paper(1 << 12, 2, Seeds::default(), &mut || ());
         assert!(paper.holds(), "{paper:#?}");
     }
 
@@ -98,12 +103,13 @@ mod demers_spatial {
 }
 
 mod gupta_2001 {
+    use bruit_lab::paper::Seeds;
     use bruit_lab::paper::gupta_2001::*;
     use bruit_lab::paper::swim_false_positives::failure_probability;
 
     #[test]
     fn load_is_a_constant_multiple_of_the_lower_bound() {
-        let paper = paper(&SIZES[..2], 60_000, 2, &mut || ());
+        let paper = paper(&SIZES[..2], 60_000, 2, Seeds::default(), &mut || ());
         assert!(paper.holds(), "{paper:#?}");
     }
 
@@ -132,18 +138,19 @@ mod hyparview {
 }
 
 mod lifeguard {
+    use bruit_lab::paper::Seeds;
     use bruit_lab::paper::lifeguard::*;
 
     #[test]
     fn false_positives_of_each_variant_match_the_paper() {
-        let one = paper(&Size::QUICK, 2, &mut || ());
+        let one = paper(&Size::QUICK, 2, Seeds::default(), &mut || ());
         assert!(one.holds(), "{one:#?}");
     }
 
     #[test]
     fn result_is_independent_of_thread_count() {
         let size = Size { members: &[2, 3], blocks: &[12_288], opens: &[1], ..Size::QUICK };
-        let run = |threads| sweep(&[lifeguard()], &size, threads, &mut || ());
+        let run = |threads| sweep(&[lifeguard()], &size, threads, Seeds::default(), &mut || ());
         assert_eq!(run(1), run(2));
     }
 }
@@ -161,11 +168,12 @@ mod mean {
 }
 
 mod mp1 {
+    use bruit_lab::paper::Seeds;
     use bruit_lab::paper::mp1::*;
 
     #[test]
     fn only_the_five_failed_nodes_are_removed() {
-        let paper = paper(4, 2, &mut || ());
+        let paper = paper(4, 2, Seeds::default(), &mut || ());
         assert!(paper.holds(), "{paper:#?}");
         let picture = &paper.drawing;
         assert!(picture.len() == 7 && picture[1..6].iter().all(|line| line.contains('?') && line.ends_with('5')), "{picture:#?}");
@@ -186,14 +194,14 @@ mod phi {
 
     #[test]
     fn phi_8_convicts_within_one_round_of_18_42_mean_intervals() {
-        let silence = Silence::measure(Duration::from_secs(200));
+        let silence = Silence::measure(Duration::from_secs(200), 1);
         assert!(silence.verdicts().iter().all(|verdict| verdict.ok), "{:?}", silence.verdicts());
     }
 
     /// The synthetic week also matches the published mistake rates at the thresholds that it was not fitted to.
     #[test]
     fn trace_has_published_moments_and_predicts_mistakes_at_8_and_12() {
-        let stats = Stats::of(&Trace::published(), ArrivalWindow::WINDOW, &MISTAKES.map(|row| row.0));
+        let stats = Stats::of(&Trace::published(1), ArrivalWindow::WINDOW, &MISTAKES.map(|row| row.0));
         let all = stats.trace_verdicts().into_iter().chain(mistakes(&stats)).chain(detection(&stats));
         let missed: Vec<String> = all.filter(|verdict| !verdict.ok).map(|verdict| verdict.claim).collect();
         assert!(missed.is_empty(), "{missed:#?} {stats:?}");
@@ -218,27 +226,29 @@ mod plumtree {
 }
 
 mod pushes_uiuc {
+    use bruit_lab::paper::Seeds;
     use bruit_lab::paper::pushes_uiuc::*;
 
     #[test]
     fn push_matches_the_formula_and_loss_halves_the_fanout() {
-        let paper = paper(25, 2, &mut || ());
+        let paper = paper(25, 2, Seeds::default(), &mut || ());
         assert!(paper.holds(), "{paper:#?}");
     }
 
     #[test]
     fn loss_increases_rounds() {
-        let last = |loss| Measured::of(20, 2, 2, loss, &mut || ()).last.mean();
+        let last = |loss| Measured::of(20, 2, Seeds::default(), 2, loss, &mut || ()).last.mean();
         assert!(last(LOSS_PPM) > last(0) + 3.0);
     }
 }
 
 mod reconcile {
+    use bruit_lab::paper::Seeds;
     use bruit_lab::paper::reconcile::*;
 
     #[test]
     fn each_method_has_its_expected_cost() {
-        let paper = paper(Size::QUICK, 2, &mut || ());
+        let paper = paper(Size::QUICK, 2, Seeds::default(), &mut || ());
         assert!(paper.holds(), "{paper:#?}");
         assert_eq!(paper.verdicts.len(), 2 * 3 * 6 + 3 + 2 * 3);
     }
@@ -255,13 +265,14 @@ mod reconcile {
 }
 
 mod ring {
+    use bruit_lab::paper::Seeds;
     use bruit_lab::paper::ring::*;
 
     use std::time::Duration;
 
     #[test]
     fn each_scheme_meets_its_balance_and_movement_bounds() {
-        let paper = paper(Size::QUICK, 2, &|| Duration::ZERO, &mut || ());
+        let paper = paper(Size::QUICK, 2, Seeds::default(), &|| Duration::ZERO, &mut || ());
         assert!(paper.holds(), "{paper:#?}");
     }
 }
@@ -295,13 +306,14 @@ mod scuttlebutt {
 }
 
 mod serf_convergence {
+    use bruit_lab::paper::Seeds;
     use bruit_lab::paper::serf_convergence::*;
 
     #[test]
     fn serfs_formula_is_pessimistic() {
-        let one = paper(&SIZES[..3], 5, 1, &mut || ());
+        let one = paper(&SIZES[..3], 5, 1, Seeds::default(), &mut || ());
         assert!(one.holds(), "{one:#?}");
-        assert_eq!(one, paper(&SIZES[..3], 5, 2, &mut || ()));
+        assert_eq!(one, paper(&SIZES[..3], 5, 2, Seeds::default(), &mut || ()));
     }
 
     /// The reference values are those shown on the page and those of an independent simulation.
@@ -342,11 +354,12 @@ mod swim_detection {
 }
 
 mod swim_false_positives {
+    use bruit_lab::paper::Seeds;
     use bruit_lab::paper::swim_false_positives::*;
 
     #[test]
     fn false_positives_match_the_formula_not_the_published_table() {
-        let paper = paper(0.2, 2, &mut || ());
+        let paper = paper(0.2, 2, Seeds::default(), &mut || ());
         assert!(paper.holds(), "{paper:#?}");
     }
 
@@ -359,11 +372,12 @@ mod swim_false_positives {
 }
 
 mod swim_infection {
+    use bruit_lab::paper::Seeds;
     use bruit_lab::paper::swim_infection::*;
 
     #[test]
     fn update_reaches_all_members_in_the_published_periods() {
-        let paper = paper(25, 2, &mut || ());
+        let paper = paper(25, 2, Seeds::default(), &mut || ());
         assert!(paper.holds(), "{paper:#?}");
     }
 

@@ -53,10 +53,10 @@ pub struct Silence {
 
 impl Silence {
     /// Starts a cluster, lets it gossip for `gossip`, then crashes one node and records its detection.
-    pub fn measure(gossip: Duration) -> Silence {
+    pub fn measure(gossip: Duration, seed: u64) -> Silence {
         let config = Arc::new(Config::phi());
         let every = config.every;
-        let mut net = Harness::new(NODES, 1, Links::default(), |me| {
+        let mut net = Harness::new(NODES, seed, Links::default(), |me| {
             let mut state: State = State::new(me, config.clone());
             state.set_seeds(&[PeerId(1)]);
             state

@@ -63,8 +63,8 @@ pub(super) const PUBLISHED_DELAY: (f64, f64) = (DELAY_MEAN, DELAY_DEVIATION);
 
 impl Trace {
     /// Generates a trace with the published bursts, intervals and delay moments.
-    pub fn published() -> Trace {
-        let mut rng = Rng::seeded(1);
+    pub fn published(seed: u64) -> Trace {
+        let mut rng = Rng::seeded(seed);
         let lost = losses(&mut rng);
         let mut link = Link::default();
         let (mut arrivals, mut at, mut latest) = (Vec::new(), 0.0, 0.0f64);
