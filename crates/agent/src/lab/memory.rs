@@ -11,8 +11,8 @@ const MAX_BYTES_PER_NODE: u64 = 16_000;
 const MAX_BYTES_PER_PAIR: u64 = 2_000;
 /// The size of the run that loads the code, which must not be counted as memory per node.
 const WARM_UP_NODES: u32 = 8;
-/// The maximum size of a trial run, which keeps it to seconds.
-const MAX_TRIAL_NODES: u64 = 10_000;
+/// The size at which fixed costs are a small part of a trial run. A larger trial has a hundredth of the nodes.
+const TRIAL_NODES: u32 = 10_000;
 /// The factor for memory that is allocated but not yet resident. Runs reserve up to 12 % more than they touch.
 const MARGIN: f64 = 1.125;
 
@@ -66,11 +66,11 @@ impl Budget {
         if u64::from(nodes) <= certain((self.free / self.parallel).saturating_sub(extra)) {
             return;
         }
-        let scale_down = match growth {
-            Growth::Linear => 10,
-            Growth::Quadratic => 4,
+        let trial = match growth {
+            Growth::Linear => TRIAL_NODES.clamp(nodes / 100, nodes / 10),
+            Growth::Quadratic => nodes / 4,
         };
-        let trial = (nodes / scale_down).min(certain(self.free / 2).min(MAX_TRIAL_NODES) as u32).max(2 * WARM_UP_NODES);
+        let trial = (u64::from(trial).min(certain(self.free / 2)) as u32).max(2 * WARM_UP_NODES);
         if let Some(refusal) = estimate(nodes, trial, growth, simulate).and_then(|need| self.refusal(need + extra, nodes)) {
             output::usage_error(&refusal);
         }
