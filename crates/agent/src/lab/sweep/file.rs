@@ -37,8 +37,9 @@ impl SweepFile {
         let mut file = open.context(UnusableFile::new("write", path))?;
         // Some network file systems do not support locks.
         ensure!(!matches!(file.try_lock(), Err(TryLockError::WouldBlock)), "{name} is in use by another sweep");
-        let Table { records, extra_columns } = Table::parse(&contents(&mut file, path)?, path)?;
+        let Table { mut records, extra_columns, last_is_uncertain } = Table::parse(&contents(&mut file, path)?, path)?;
         shards::ensure_same(&records, shard).map_err(|why| anyhow!("{name} belongs to another shard: {why}"))?;
+        records.pop_if(|last| last_is_uncertain && matches!(sweep.find(&last.row), Ok(Match::Run(_))));
         let layout = Layout::new(kind, sweep, shard, &extra_columns);
         let (lines, repeated) = Default::default();
         let mut output = SweepFile { path: path.to_owned(), file, replaced: Vec::new(), layout, lines, repeated };

@@ -80,6 +80,8 @@ pub(super) struct Table {
     pub(super) records: Vec<Record>,
     /// The names of the columns other than the fields of a row and the shard.
     pub(super) extra_columns: Vec<String>,
+    /// Whether the file ends in the count of unused links, without a terminator. An interrupted write may have cut off digits.
+    pub(super) last_is_uncertain: bool,
 }
 
 impl Table {

@@ -95,14 +95,17 @@ fn old_file_is_reported_resumed_and_extended() {
 #[test]
 fn sweep_resumes_wherever_its_last_line_was_cut() {
     let folder = TempDir::new();
-    let sweep = "sweep rumor --vary k=12 --nodes 4 --runs 1 --seed 10 --shard 0/16 --to it.csv";
-    folder.succeeds(sweep);
-    let complete = folder.read("it.csv");
-    let header = complete.find('\n').expect("a header");
-    for end in (header - 9..header + 20).step_by(2).chain(complete.len() - 16..complete.len()) {
-        folder.write("it.csv", &complete[..end]);
-        folder.succeeds(sweep);
-        assert_eq!(folder.read("it.csv"), complete, "cut at {end}");
+    for options in ["--vary k=12 --nodes 4 --seed 10 --shard 0/16", "--vary k=1 --nodes 60 --topology ring"] {
+        let sweep = format!("sweep rumor {options} --runs 1 --to it.csv");
+        folder.write("it.csv", "");
+        folder.succeeds(&sweep);
+        let complete = folder.read("it.csv");
+        let header = complete.find('\n').expect("a header");
+        for end in (header - 9..header + 20).step_by(2).chain(complete.len() - 16..complete.len()) {
+            folder.write("it.csv", &complete[..end]);
+            folder.succeeds(&sweep);
+            assert_eq!(folder.read("it.csv"), complete, "cut at {end}");
+        }
     }
 }
 

@@ -1,6 +1,6 @@
 //! Parses a sweep's CSV file, as written by `lab sweep` or as saved by a spreadsheet, an editor or a data frame library.
 
-use super::{Record, SHARD, Table, row_header};
+use super::{LINK_COLUMNS, Record, SHARD, Table, row_header};
 use anyhow::{Result, anyhow, bail, ensure};
 use bruit_lab::sweep::Row;
 use csv::{ErrorKind, ReaderBuilder, StringRecord};
@@ -44,7 +44,7 @@ pub(super) fn parse(text: &str) -> Result<Table> {
     lines.next_if(|line| line.as_ref().is_ok_and(|line| line[0].starts_with("sep=")));
     let header = lines.next().transpose()?.unwrap_or_default();
     let mut columns = Columns::new(&header, &known)?;
-    let mut records = Vec::new();
+    let (mut records, mut last_is_uncertain) = (Vec::new(), false);
     while let Some(line) = lines.next().transpose()? {
         // Concatenated files repeat the header.
         if let Some(repeated) = line.iter().any(|field| field == "replay").then(|| Columns::new(&line, &known).ok()).flatten() {
@@ -57,12 +57,13 @@ pub(super) fn parse(text: &str) -> Result<Table> {
             && line[0].len() <= SWEEP_NAME_LENGTH
             && (line.len() == 1 || line[0].len() == SWEEP_NAME_LENGTH)
             && line[0].bytes().all(|byte| byte.is_ascii_hexdigit());
-        if may_be_torn && !record.as_ref().is_ok_and(|Record { row, .. }| replay_seed(&row.replay) == Some(row.seed)) {
+        if may_be_torn && !record.as_ref().is_ok_and(|record| columns.has_all_results(&line, &record.row)) {
             break;
         }
+        last_is_uncertain = may_be_torn && columns.last_link_column() == Some(line.len() - 1);
         records.push(record.map_err(|why| anyhow!("line {}: {why}", line.position().map_or(0, csv::Position::line)))?);
     }
-    Ok(Table { extra_columns: extra_columns(&columns, &records), records })
+    Ok(Table { extra_columns: extra_columns(&columns, &records), records, last_is_uncertain })
 }
 
 /// Returns the extra columns in the order of the header, followed by those that have values but no name in it.
@@ -116,6 +117,17 @@ impl Columns {
         }
         let row = fields.deserialize(Some(&self.names)).map_err(|error| self.explain(&error, line))?;
         Record { row, extra }.validate()
+    }
+
+    fn last_link_column(&self) -> Option<usize> {
+        self.names.iter().position(|name| Some(&name) == LINK_COLUMNS.last())
+    }
+
+    /// Returns whether an unterminated line reaches the end of the replay command and the last column of the traffic per link.
+    fn has_all_results(&self, line: &StringRecord, row: &Row) -> bool {
+        // In a run without a topology, these columns are empty.
+        let has_links = |at: usize| at < line.len() && (row.links.is_some() || line[at.saturating_sub(1)].is_empty());
+        replay_seed(&row.replay) == Some(row.seed) && self.last_link_column().is_none_or(has_links)
     }
 
     /// Returns the seed of a line. A spreadsheet rounds long numbers, so its exact value is taken from the replay command.
