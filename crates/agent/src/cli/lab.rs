@@ -53,7 +53,8 @@ pub(crate) enum Lab {
     Sweep(SweepOptions),
     /// Summarise the results of a sweep.
     ///
-    /// Shows the mean and standard error for each combination, as a table or a plot. An unfinished sweep is marked as such.
+    /// Shows the mean and standard error for each combination, as a table or a plot. An unfinished sweep is marked as such,
+    /// and exits 5.
     Report(ReportOptions),
     /// Test common claims about gossip.
     ///

@@ -40,6 +40,14 @@ impl TempDir {
         text(&out.stdout)
     }
 
+    /// Runs `bruit lab`, asserts that it exits with the code for a partial result, and returns its standard output.
+    #[track_caller]
+    fn partial(&self, words: &str) -> String {
+        let out = self.lab(words);
+        assert_eq!(out.status.code(), Some(5), "{words}: {}", text(&out.stderr));
+        text(&out.stdout)
+    }
+
     /// Runs `bruit lab`, asserts that it exits with `code`, and returns its standard error.
     #[track_caller]
     fn fails(&self, words: &str, code: i32) -> String {
@@ -111,7 +119,7 @@ fn shards_merge_and_inconsistent_files_are_rejected() {
     let cells: Vec<Value> =
         folder.succeeds("report whole.csv -o json").lines().map(|l| serde_json::from_str(l).expect("JSON")).collect();
     assert!(cells.len() == 12 && cells.iter().all(|cell| cell["runs"] == 4 && cell["traffic"]["error"].is_f64()), "{cells:?}");
-    let missing = folder.succeeds("report 0.csv 1.csv 2.csv 4.csv");
+    let missing = folder.partial("report 0.csv 1.csv 2.csv 4.csv");
     assert!(missing.contains("unfinished sweep: 9 of 48 runs are missing: 3, 8, 13, 18, 23, 28, 33, 38, ..."), "{missing}");
     let duplicated = folder.fails("report whole.csv 4.csv", 78);
     assert!(duplicated.contains("9 of 48 runs are duplicated: 4, 9,"), "{duplicated}");

@@ -10,12 +10,16 @@ use bruit_lab::sweep::picture;
 use bruit_lab::sweep::report::{Figure, Report, Summary, report as summaries};
 use std::process::ExitCode;
 
+/// The exit code for a partial result. It keeps a script from taking an unfinished sweep for a complete one.
+const UNFINISHED: u8 = 5;
+
 /// Runs `lab report`.
 pub(crate) fn report(options: &ReportOptions, format: Format) -> Result<ExitCode> {
     let Report { cells, missing } = match read(options) {
         Ok(report) => report,
         Err(error) => return Ok(bad_file(&error)),
     };
+    let exit_code = if missing.is_some() { ExitCode::from(UNFINISHED) } else { ExitCode::SUCCESS };
     match format {
         Format::Json => cells.iter().for_each(output::json),
         Format::Text => table(&cells).iter().for_each(|line| println!("{line}")),
@@ -37,7 +41,7 @@ pub(crate) fn report(options: &ReportOptions, format: Format) -> Result<ExitCode
             crate::files::overwrite(file, &picture.svg())?;
         }
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(exit_code)
 }
 
 fn read(options: &ReportOptions) -> Result<Report> {

@@ -116,10 +116,10 @@ fn unfinished_sweep_is_marked_and_completed_in_order() {
     // An interrupted extension has gaps, and rows out of order.
     let lines: Vec<&str> = complete.split_inclusive('\n').collect();
     folder.write("it.csv", &[lines[0], lines[7], lines[8], lines[1], &lines[2][..40]].concat());
-    let report = folder.succeeds("report it.csv --svg it.svg");
+    let report = folder.partial("report it.csv --svg it.svg");
     assert!(report.lines().count() == 4 && report.contains("\nunfinished sweep: 33 of 36 runs are missing: 1, 2,"), "{report}");
     assert!(folder.read("it.svg").contains("Unfinished sweep: 33 runs are missing."));
-    assert!(super::text(&folder.lab("report it.csv -o json").stdout).contains("\"missing_in_sweep\":33"));
+    assert!(folder.partial("report it.csv -o json").contains("\"missing_in_sweep\":33"));
     folder.succeeds(&format!("{LARGE} --to it.csv"));
     assert_eq!(folder.read("it.csv"), complete);
 }
