@@ -33,6 +33,7 @@ mod backing;
 mod catalog;
 mod crash;
 mod delays;
+pub mod detail;
 mod flooding;
 mod full_stack;
 mod horizon;
@@ -46,6 +47,7 @@ mod population;
 mod recorder;
 mod rumor;
 mod runnable;
+mod scenario;
 mod setup;
 mod share;
 mod standalone;
@@ -57,6 +59,7 @@ mod true_average;
 use bruit_proto::{PeerId, Protocol};
 use bruit_sim::CrashMidSend;
 use bruit_sim::cycles::{Cycles, MessageStats, Overlay};
+use detail::Recording;
 use outcome::TrafficTotals;
 use std::ops::RangeInclusive;
 use std::rc::Rc;
@@ -80,6 +83,7 @@ pub use partition::Partition;
 pub use population::{Churn, Population, STALE_CYCLES};
 pub use rumor::RumorMongering;
 pub use runnable::Runnable;
+pub use scenario::Scenario;
 pub use setup::Setup;
 pub use share::Share;
 pub use standalone::Standalone;
@@ -122,15 +126,25 @@ pub fn run(setup: &Setup, experiment: &Experiment, on_cycle: impl FnMut(&Round))
 /// A type-erased [`Subject`]. It ensures that each subject is compiled once per engine, regardless of the number of callers.
 trait AnySubject {
     fn in_cycles(&self, experiment: &Experiment, on_cycle: &mut dyn FnMut(&Round) -> bool) -> Outcome;
-    fn timed(&self, experiment: &Experiment, on_cycle: &mut dyn FnMut(&timed::CycleTrace) -> bool) -> Outcome;
+    fn timed(
+        &self,
+        experiment: &Experiment,
+        recording: Recording,
+        on_cycle: &mut dyn FnMut(&timed::CycleTrace) -> bool,
+    ) -> Outcome;
 }
 
 impl<S: Subject> AnySubject for S {
     fn in_cycles(&self, experiment: &Experiment, on_cycle: &mut dyn FnMut(&Round) -> bool) -> Outcome {
         watch_while(self, experiment, on_cycle)
     }
-    fn timed(&self, experiment: &Experiment, on_cycle: &mut dyn FnMut(&timed::CycleTrace) -> bool) -> Outcome {
-        timed::watch(self, experiment, on_cycle)
+    fn timed(
+        &self,
+        experiment: &Experiment,
+        recording: Recording,
+        on_cycle: &mut dyn FnMut(&timed::CycleTrace) -> bool,
+    ) -> Outcome {
+        timed::watch(self, experiment, recording, on_cycle)
     }
 }
 

@@ -8,6 +8,11 @@ use std::sync::Arc;
 
 /// Creates `n` nodes, ordered by id, that share one initial view in which all are alive.
 pub fn solo(n: u32, seed: u64, config: Config) -> Solo<Swim> {
+    solo_with_links(n, seed, config, Links::default())
+}
+
+/// Like [`solo`], with the given links.
+pub(crate) fn solo_with_links(n: u32, seed: u64, config: Config, links: Links) -> Solo<Swim> {
     let record = |i: u32| {
         let at = SocketAddr::from((Ipv4Addr::from(0x0A00_0000 + i), 7946));
         Arc::new(
@@ -20,7 +25,7 @@ pub fn solo(n: u32, seed: u64, config: Config) -> Solo<Swim> {
     let (roster, config) = (base.roster().clone(), Arc::new(config));
     Solo::with_roster(
         seed,
-        Links::default(),
+        links,
         roster,
         records.into_iter().map(|r| Swim::with_base(config.clone(), base.clone(), r)).collect(),
     )

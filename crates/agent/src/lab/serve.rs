@@ -5,11 +5,13 @@ mod line;
 mod page;
 mod run;
 mod run_query;
+mod topology;
 
 use crate::cli::{Format, ServeOptions};
 use crate::output;
 use anyhow::{Context, Result};
-use axum::routing::get;
+use axum::extract::DefaultBodyLimit;
+use axum::routing::{get, post};
 use bruit_http::{Routes, Server, router};
 use serde_json::json;
 use std::process::ExitCode;
@@ -17,7 +19,7 @@ use std::sync::Arc;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Semaphore;
 
-/// The maximum number of concurrent runs: two panes, plus abandoned runs that have not stopped yet. Further requests wait.
+/// The maximum number of concurrent runs: three panes, plus an abandoned run that has not stopped yet. Further requests wait.
 const MAX_RUNS: usize = 4;
 
 /// The permits that limit concurrent runs.
@@ -29,6 +31,7 @@ fn routes() -> Routes<Permits> {
         ("GET", "/page/{file}", get(bruit_observer::page_file)),
         ("GET", "/lab_page/{file}", get(page::file)),
         ("GET", "/v1/lab/run", get(run::run)),
+        ("POST", "/v1/lab/run", post(run::run).layer(DefaultBodyLimit::max(topology::MAX_FILE_BYTES))),
     ]
 }
 

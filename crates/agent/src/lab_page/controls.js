@@ -1,146 +1,229 @@
-// The settings. Each acts at once.
+// The forms for the protocols, the cluster and the display. Each change applies immediately.
 
-import { byId, h, say, set } from "../page/dom.js";
-import { format, LOOPS, parse, PROTOCOLS } from "./rules.js";
-import { crashed, cutOff, rooted } from "./settings.js";
+import { byId, h, say } from "../page/dom.js";
+import { Form } from "./form.js";
+import { formatSetup, parseSetup, PROTOCOLS, protocolOf } from "./protocols.js";
+import { PANES, parseCrash, parseCut, parseRootCrash, setups } from "./settings.js";
 
-/** @import {Rule} from "./rules.js" */
+/** @import {Field} from "./form.js" */
 /** @import {Settings} from "./settings.js" */
 
-const LATENCIES = ["1ms", "50ms", "20ms..80ms", "exponential:1ms+50ms", "log-normal:1ms+50ms", "regions"];
-const NODES = ["10", "30", "100", "300", "1000", "3000", "10000", "30000", "100000"];
+/** @typedef {(changes: Partial<Settings>) => void} Change */
+
+const LATENCIES = ["1ms", "50ms", "20ms..80ms", "300ms..500ms", "exponential:1ms+50ms", "log-normal:1ms+50ms", "regions"];
+const NODE_COUNTS = ["4", "10", "30", "100", "300", "1000", "3000", "10000", "30000", "100000"];
+const MODELS = ["ring", "grid", "small-world", "scale-free"];
+/** The most nodes that the server accepts with a topology. */
+const MAX_GRAPH_NODES = 2_000;
+const CYCLE_INPUT = { type: "number", min: 1, max: 1000 };
 
 export class Controls {
   #change;
-  #world = h("section", { class: "card" });
-  #protocols = [h("section", { class: "card" }), h("section", { class: "card" })];
-  #beside = h("button", { type: "button", id: "beside" });
-  /** @type {Settings} */
-  #settings;
+  #onFile;
+  #protocols = PANES.map(() => new Form());
+  #cluster = new Form();
+  #display = new Form();
+  #second = h("button", { type: "button", id: "beside" });
+  #third = h("button", { type: "button", id: "third" });
 
-  /**
-   * @param {Settings} settings
-   * @param {(some: Partial<Settings>) => void} change
-   */
-  constructor(settings, change) {
-    this.#settings = settings;
+  /** @param {Change} change @param {(file: File) => void} onFile Called when the user chooses an edge list. */
+  constructor(change, onFile) {
+    this.#onFile = onFile;
     this.#change = change;
-    this.#beside.addEventListener("click", () => change({ beside: this.#settings.beside ? "" : other(this.#settings.setup) }));
-    byId("controls").append(...this.#protocols, this.#beside, this.#world);
-    this.show(settings);
+    const protocols = this.#protocols.map((form) => form.element);
+    byId("controls").append(...protocols, this.#second, this.#third, this.#cluster.element, this.#display.element);
   }
 
   /** @param {Settings} settings */
   show(settings) {
-    const focus = document.activeElement?.id;
-    this.#settings = settings;
-    this.#protocols[0].replaceChildren(...this.#rules("setup", settings.setup, settings.beside ? "Left" : "Protocol"));
-    this.#protocols[1].hidden = settings.beside === "";
-    this.#protocols[1].replaceChildren(...this.#rules("beside", settings.beside, "Right"));
-    say(this.#beside, settings.beside ? "Stop comparing" : "Compare with another");
-    this.#world.replaceChildren(...this.#faults(settings));
-    if (focus) document.getElementById(focus)?.focus();
-  }
-
-  /** @param {"setup" | "beside"} which @param {string} setup @param {string} heading */
-  #rules(which, setup, heading) {
-    const { name, rules } = parse(setup);
-    const say = (/** @type {Rule} */ rule, /** @type {string} */ value) => {
-      rules.set(rule.key, value);
-      this.#change({ [which]: format(name, rules) });
-    };
-    const fields = (PROTOCOLS[name] ?? [])
-      .filter(({ when }) => !when || when(rules))
-      .map((rule) => {
-        const id = `${which}-${rule.key}`;
-        const value = rules.get(rule.key) ?? rule.usual;
-        const change = (/** @type {any} */ event) => say(rule, event.target.value);
-        return rule.options
-          ? labelled(rule.label, chosen(h("select", { id, change }, ...options(rule.options)), value), rule.wide ? "wide" : "")
-          : labelled(rule.label, h("input", { id, type: "number", min: 1, max: rule.most, value, change }));
-      });
-    const choose = (/** @type {any} */ event) => this.#change({ [which]: format(event.target.value, new Map()) });
-    const list = h("select", { id: `${which}-protocol`, change: choose }, ...options(Object.keys(PROTOCOLS)));
-    const protocol = labelled("Protocol", chosen(list, name), "wide");
-    return [h("h2", {}, `${heading}: ${name}`), h("div", { class: "fields" }, protocol, ...fields)];
-  }
-
-  /** @param {Settings} settings */
-  #faults({ setup, beside, nodes, seed, loss, latency, crash, churn, cut }) {
-    const at = (/** @type {keyof Settings} */ name) => (/** @type {any} */ event) => this.#change({ [name]: event.target.value });
-    const { share, after } = crashed(crash);
-    const { from, to } = cutOff(cut);
-    const value = (/** @type {string} */ id) => /** @type {HTMLInputElement} */ (byId(id)).value;
-    const crashes = () => {
-      const share = value("crash-share");
-      this.#change({ crash: Number(share) > 0 ? `${share}%@${value("crash-after")}` : "" });
-    };
-    const cuts = () => {
-      const [from, to] = [value("cut-from"), value("cut-to")];
-      if (from === "" && to === "") this.#change({ cut: "" });
-      else if (from !== "" && to !== "") this.#change({ cut: `${from}..${to}` });
-    };
-    const number = (/** @type {string} */ id, /** @type {string} */ value, /** @type {() => void} */ change) =>
-      h("input", { id, type: "number", min: id === "crash-after" ? 0 : 1, max: 1000, value, change });
-    const range = (/** @type {string} */ id, /** @type {string} */ value, /** @type {(event: any) => void} */ change, max = 90) =>
-      h("input", { id, type: "range", min: 0, max, step: 1, value, change });
-    const root = rooted(crash);
-    const loops = [setup, beside].every((setup) => setup === "" || LOOPS.includes(parse(setup).name));
-    const crashRoot = (/** @type {any} */ { target }) => this.#change({ crash: target.value && `root@${target.value}%` });
-    const atRoot = { id: "crash-root", change: crashRoot };
-    const comes = (/** @type {any} */ { target }) => this.#change({ churn: `${target.value}%` });
-    const list = chosen(h("select", { id: "latency", change: at("latency") }, ...options(LATENCIES)), latency);
-    return [
-      h("h2", {}, "Cluster and faults"),
-      h(
-        "div",
-        { class: "fields" },
-        labelled("Nodes", chosen(h("select", { id: "nodes", change: at("nodes") }, ...options(NODES)), nodes), "half"),
-        labelled("Seed", h("input", { id: "seed", type: "number", min: 0, value: seed, change: at("seed") }), "half"),
-      ),
-      labelled("Latency", list),
-      labelled(`Loss ${loss}`, range("loss", loss.replace("%", ""), (e) => this.#change({ loss: `${e.target.value}%` }))),
-      labelled(`Churn per cycle ${churn}`, range("churn", churn.replace("%", ""), comes, 10)),
-      h(
-        "div",
-        { class: "fields" },
-        labelled(`Crash ${share} %`, range("crash-share", share, crashes), "wide"),
-        labelled("after cycle", number("crash-after", after, crashes)),
-        ...(loops || root
-          ? [labelled("Root crashes after % of its sends", chosen(h("select", atRoot, ...options(["", "25", "50", "75"])), root), "wide")]
-          : []),
-        labelled("Partition at cycle", number("cut-from", from, cuts), "half"),
-        labelled("Heal at cycle", number("cut-to", to, cuts), "half"),
-      ),
-    ];
+    const [change, { setup, beside, third }] = [this.#change, settings];
+    const headings = third ? ["Left", "Middle", "Right"] : beside ? ["Left", "Right"] : ["Protocol"];
+    PANES.forEach((pane, i) => {
+      const isShown = i === 0 || settings[pane] !== "";
+      this.#protocols[i].element.hidden = !isShown;
+      if (isShown)
+        this.#protocols[i].show(`${headings[i]}: ${parseSetup(settings[pane]).name}`, protocolFields(pane, settings, change));
+    });
+    say(this.#second, beside ? "Stop comparing" : "Compare with another");
+    this.#second.onclick = () => change({ beside: beside ? "" : variantOf(setup), third: "" });
+    say(this.#third, third ? "Remove the third" : "Add a third");
+    this.#third.onclick = () => change({ third: third ? "" : beside });
+    this.#third.hidden = !beside && !third;
+    const isScripted = setups(settings).some((setup) => protocolOf(setup).scenario);
+    const hasFaults = settings.crash || settings.cut || parseFloat(settings.churn) > 0;
+    const faults = isScripted && !hasFaults ? [] : faultFields(settings, change);
+    this.#cluster.show("Cluster and faults", [
+      ...topologyFields(settings, change, this.#onFile),
+      ...clusterFields(settings, change),
+      ...faults,
+    ]);
+    this.#display.show("Display", displayFields(settings, change));
   }
 }
 
-/** What the first is compared with: the opposite exchange. @param {string} setup */
-function other(setup) {
-  const { name, rules } = parse(setup);
-  if (name === "rumor") rules.set("exchange", rules.get("exchange") === "push-pull" ? "push" : "push-pull");
-  return format(name, rules);
+/** Returns the setup to compare with at first: for a rumor, one with another exchange. @param {string} setup */
+function variantOf(setup) {
+  const { name, values } = parseSetup(setup);
+  if (name === "rumor") values.set("exchange", values.get("exchange") === "push-pull" ? "push" : "push-pull");
+  return formatSetup(name, values);
 }
 
-/** @param {string[]} values */
-function options(values) {
-  return values.map((value) => h("option", { value }, value));
+/** @param {typeof PANES[number]} pane @param {Settings} settings @param {Change} change @returns {Field[]} */
+function protocolFields(pane, settings, change) {
+  const { name, values } = parseSetup(settings[pane]);
+  const select = (/** @type {string} */ protocol) => {
+    const { scenario, sendLoop, onGraph } = protocolOf(protocol);
+    const crash = parseRootCrash(settings.crash) && !sendLoop ? "" : settings.crash;
+    change({ crash, topology: onGraph ? settings.topology : "", ...scenario, [pane]: protocol });
+  };
+  const parameters = protocolOf(name).parameters.filter(({ when }) => !when || when(values));
+  return [
+    { id: `${pane}-protocol`, label: "Protocol", value: name, options: Object.keys(PROTOCOLS), size: "wide", apply: select },
+    ...parameters.map(({ key, label, initial, options, max, wide }) => ({
+      id: `${pane}-${key}`,
+      label,
+      value: values.get(key) ?? initial,
+      options,
+      input: { type: "number", min: 1, max },
+      size: wide ? /** @type {const} */ ("wide") : undefined,
+      apply: (/** @type {string} */ value) => change({ [pane]: formatSetup(name, new Map(values).set(key, value)) }),
+    })),
+  ];
 }
 
 /**
- * Chooses a value, which is one of the list from now on.
- * @param {HTMLSelectElement} select @param {string} value
+ * Returns the part of a field that reads and writes one setting.
+ * @param {keyof Settings} id
+ * @param {Settings} settings
+ * @param {Change} change
  */
-function chosen(select, value) {
-  if (![...select.options].some((option) => option.value === value)) select.prepend(h("option", { value }, value));
-  select.value = value;
-  return select;
+const bound = (id, settings, change) => ({
+  id,
+  value: settings[id],
+  apply: (/** @type {string} */ value) => change({ [id]: value }),
+});
+
+/**
+ * @param {string} id
+ * @param {string} label
+ * @param {string} value
+ * @param {number} max
+ * @param {Field["apply"]} apply
+ * @returns {Field}
+ */
+function slider(id, label, value, max, apply) {
+  const percentage = value.replace("%", "");
+  return {
+    id,
+    label: `${label} ${percentage}%`,
+    value: percentage,
+    input: { type: "range", min: 0, max, step: 1 },
+    size: "full",
+    apply,
+  };
 }
 
-/** @param {string} text @param {HTMLInputElement | HTMLSelectElement} field @param {string} [size] */
-function labelled(text, field, size = "") {
-  const label = h("label", { for: field.id }, text, field);
-  set(label, "class", `field ${size}`);
-  return label;
+/** @param {Settings} settings @param {Change} change @param {(file: File) => void} onFile @returns {Field[]} */
+function topologyFields(settings, change, onFile) {
+  if (!settings.topology && !setups(settings).every((setup) => protocolOf(setup).onGraph)) return [];
+  const apply = (/** @type {string} */ topology) => {
+    const withoutTopology = PANES.map((pane) => {
+      const { name, values } = parseSetup(settings[pane]);
+      values.delete("topology");
+      return [pane, formatSetup(name, values)];
+    });
+    const limits = topology ? { churn: "0%", nodes: Number(settings.nodes) > MAX_GRAPH_NODES ? "1000" : settings.nodes } : {};
+    change({ ...Object.fromEntries(withoutTopology), ...limits, topology });
+  };
+  const isPerPane = setups(settings).some((setup) => parseSetup(setup).values.has("topology"));
+  const value = isPerPane ? "set for each pane" : settings.topology;
+  /** @type {Field} */
+  const list = {
+    id: "topology",
+    label: "Topology",
+    value,
+    options: [["", "complete"], ...MODELS, ["file", "from a file"]],
+    size: "full",
+    apply,
+  };
+  /** @type {Field} */
+  const file = {
+    id: "topology-file",
+    label: "Edge list, with two nodes per line",
+    value: "",
+    input: { type: "file" },
+    size: "full",
+    apply: (_, { files }) => files?.[0] && onFile(files[0]),
+  };
+  return settings.topology === "file" ? [list, file] : [list];
+}
+
+/** @param {Settings} settings @param {Change} change @returns {Field[]} */
+function clusterFields(settings, change) {
+  /** @type {Field} */
+  const nodes = { ...bound("nodes", settings, change), label: "Nodes", options: NODE_COUNTS, size: "half" };
+  return [
+    ...(settings.topology === "file" ? [] : [nodes]),
+    { ...bound("seed", settings, change), label: "Seed", input: { type: "number", min: 0 }, size: "half" },
+    { ...bound("latency", settings, change), label: "Latency", options: LATENCIES, size: "full" },
+    slider("loss", "Loss", settings.loss, 90, (value) => change({ loss: `${value}%` })),
+  ];
+}
+
+/** @param {Settings} settings @param {Change} change @returns {Field[]} */
+function faultFields(settings, change) {
+  const [{ share, after }, { from, to }, root] = [
+    parseCrash(settings.crash),
+    parseCut(settings.cut),
+    parseRootCrash(settings.crash),
+  ];
+  const valueOf = (/** @type {string} */ id) => /** @type {HTMLInputElement} */ (byId(id)).value;
+  const applyCrash = () => {
+    const share = valueOf("crash-share");
+    if (Number(share) > 0) change({ crash: `${share}%@${valueOf("crash-after")}` });
+    else if (!root && settings.crash) change({ crash: "" });
+  };
+  const applyCut = () => {
+    const [from, to] = [valueOf("cut-from"), valueOf("cut-to")];
+    if ((from === "") === (to === "")) change({ cut: from && `${from}..${to}` });
+  };
+  /** @type {Field} */
+  const rootCrash = {
+    id: "crash-root",
+    label: "Sender crashes after",
+    value: root,
+    options: [
+      ["", "never"],
+      ["25", "25% of its sends"],
+      ["50", "50% of its sends"],
+      ["75", "75% of its sends"],
+    ],
+    size: "full",
+    apply: (value) => change({ crash: value && `root@${value}%` }),
+  };
+  return [
+    slider("churn", "Churn per cycle", settings.churn, 10, (value) => change({ churn: `${value}%` })),
+    { ...slider("crash-share", "Crash", share, 90, applyCrash), size: "wide" },
+    { id: "crash-after", label: "after cycle", value: after, input: { ...CYCLE_INPUT, min: 0 }, apply: applyCrash },
+    ...(root || setups(settings).every((setup) => protocolOf(setup).sendLoop) ? [rootCrash] : []),
+    { id: "cut-from", label: "Partition at cycle", value: from, input: CYCLE_INPUT, size: "half", apply: applyCut },
+    { id: "cut-to", label: "Heal at cycle", value: to, input: CYCLE_INPUT, size: "half", apply: applyCut },
+    { ...bound("until", settings, change), label: "Keep running until cycle", input: CYCLE_INPUT, size: "full" },
+  ];
+}
+
+/** @param {Settings} settings @param {Change} change @returns {Field[]} */
+function displayFields(settings, change) {
+  return [
+    {
+      ...bound("layout", settings, change),
+      label: "Layout",
+      options: [
+        ["", "default"],
+        ["infection", "by infection"],
+      ],
+      size: "half",
+    },
+    { ...bound("chart", settings, change), label: "Chart", options: [["", "default"], "states", "messages"], size: "half" },
+  ];
 }

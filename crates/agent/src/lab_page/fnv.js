@@ -1,14 +1,14 @@
-// FNV-1a with 64 bits (Fowler, Noll, Vo 1991), in two halves: numbers here are exact to 53 bits only.
+// 64-bit FNV-1a (Fowler, Noll, Vo 1991). The hash is kept in two halves, because a JavaScript number has only 53 exact bits.
 
 /** @typedef {{high: number, low: number}} Hash */
 
 /** @type {Readonly<Hash>} */
 export const BASIS = { high: 0xcbf29ce4, low: 0x84222325 };
-/** The prime is 2^40 and this. */
+/** The FNV prime minus 2^40. */
 const PRIME_LOW = 0x1b3;
 
 /**
- * The hash with these bytes after those that it is over already.
+ * Returns the hash extended by `bytes`.
  * @param {Readonly<Hash>} hash
  * @param {Uint8Array} bytes
  * @returns {Hash}
@@ -17,7 +17,7 @@ export function fold({ high, low }, bytes) {
   for (const byte of bytes) {
     low = (low ^ byte) >>> 0;
     const product = low * PRIME_LOW;
-    // 2^40 moves the low half up by 8 bits of the high one.
+    // Multiplying the low half by 2^40 adds it to the high half, shifted by 8 bits.
     high = (high * PRIME_LOW + Math.floor(product / 2 ** 32) + low * 2 ** 8) % 2 ** 32;
     low = product % 2 ** 32;
   }

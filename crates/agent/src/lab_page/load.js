@@ -1,52 +1,61 @@
-// A run as the server tells it, line by line.
+// Streams a run from the server.
 
-import { Course } from "./course.js";
+import { Trace } from "./trace.js";
 
 /** @import {Meter} from "../page/meter.js" */
-/** @typedef {Cycle & {nodes: number, command?: string, outcome?: Outcome}} Line */
-/** @import {Cycle, Outcome} from "./course.js" */
+
+/** The time for which lines are processed before the browser may draw a frame, in milliseconds. */
+const FRAME_BUDGET_MS = 8;
 
 /**
- * @param {string} address
- * @param {AbortSignal} signal
+ * @param {string} url
+ * @param {RequestInit & {signal: AbortSignal}} request
  * @param {Meter} meter
- * @param {(course: Course) => void} told Whenever more of it is known.
- * @returns {Promise<string>} What went wrong; empty if nothing did.
+ * @param {(trace: Trace) => void} onStart Called with the trace once it has cycle 0. The trace keeps growing.
+ * @returns {Promise<string>} An error message, or an empty string if the run completed or was aborted.
  */
-export async function load(address, signal, meter, told) {
+export async function load(url, request, meter, onStart) {
   try {
-    const answer = await fetch(address, { signal });
-    if (!answer.ok || !answer.body) {
-      const problem = await answer.json().catch(() => ({}));
-      return problem.detail ?? `the server returned HTTP ${answer.status}`;
+    const response = await fetch(url, request);
+    if (!response.ok || !response.body) {
+      const problem = await response.json().catch(() => ({}));
+      return problem.detail ?? `the server returned HTTP ${response.status}`;
     }
-    const reader = answer.body.pipeThrough(/** @type {any} */ (new TextDecoderStream())).getReader();
-    const head = /** @type {{course?: Course}} */ ({});
-    for await (const line of lines(reader)) {
-      meter.spend(() => {
-        const { nodes, command, outcome, ...cycle } = /** @type {Line} */ (JSON.parse(line));
-        if (command !== undefined) head.course = new Course(nodes, command);
-        else if (outcome) /** @type {Course} */ (head.course).outcome = outcome;
-        else /** @type {Course} */ (head.course).add(cycle);
-        told(/** @type {Course} */ (head.course));
-      });
-      // A cycle a frame: the page stays quick, and the server waits.
+    /** @type {Trace | undefined} */
+    let trace;
+    let deadline = performance.now() + FRAME_BUDGET_MS;
+    for await (const text of lines(response.body)) {
+      if (request.signal.aborted) return "";
+      trace = meter.spend(() => applyLine(trace, JSON.parse(text)));
+      if (trace.cycles.length === 1 && !trace.outcome) onStart(trace);
+      if (performance.now() < deadline) continue;
+      // Waiting keeps the page responsive, and slows the server down through backpressure.
       await new Promise((next) => (document.hidden ? setTimeout(next) : requestAnimationFrame(next)));
+      deadline = performance.now() + FRAME_BUDGET_MS;
     }
-    return head.course?.outcome ? "" : "the run ended unexpectedly";
+    return trace?.outcome ? "" : "the run ended unexpectedly";
   } catch {
-    return signal.aborted ? "" : "cannot reach the server";
+    return request.signal.aborted ? "" : "cannot reach the server";
   }
 }
 
-/** @param {ReadableStreamDefaultReader<string>} reader */
-async function* lines(reader) {
-  let rest = "";
+/** @param {Trace | undefined} trace @param {any} line The head, a cycle or the outcome. */
+function applyLine(trace, line) {
+  if (!trace) return new Trace(line);
+  if (line.outcome) trace.outcome = line.outcome;
+  else trace.add(line);
+  return trace;
+}
+
+/** @param {ReadableStream<Uint8Array>} body */
+async function* lines(body) {
+  const reader = body.pipeThrough(/** @type {any} */ (new TextDecoderStream())).getReader();
+  let partial = "";
   for (;;) {
     const { done, value } = await reader.read();
     if (done) return;
-    const whole = (rest + value).split("\n");
-    rest = whole.pop() ?? "";
-    yield* whole;
+    const complete = (partial + value).split("\n");
+    partial = complete.pop() ?? "";
+    yield* complete;
   }
 }

@@ -1,85 +1,107 @@
-// Starts the page: what the address says is run and shown; what is changed becomes the address.
+// Starts the page. The URL determines what is run and shown, and every change is written back to it.
 
-import { byId, say } from "../page/dom.js";
+import { byId, h, say, set } from "../page/dom.js";
 import { Meter } from "../page/meter.js";
 import { startTheme } from "../page/theme.js";
 import { Controls } from "./controls.js";
-import { CYCLE } from "./moment.js";
 import { Pane } from "./pane.js";
 import { Playhead } from "./playhead.js";
-import { address, crashed, cutOff, read, write } from "./settings.js";
+import { PRESETS } from "./presets.js";
+import { faultTimes, findPreset, formatQuery, parseQuery, runUrl, setups, withChanges } from "./settings.js";
+import { CYCLE } from "./snapshot.js";
+import { EdgeFile } from "./topology.js";
 import { Transport } from "./transport.js";
 
+/** @import {Settings} from "./settings.js" */
 
 const meter = new Meter();
-const head = new Playhead();
-let settings = read(location.search);
+const playhead = new Playhead();
+let settings = parseQuery(location.search);
 /** @type {Pane[]} */
 const panes = [];
-const transport = new Transport(head, () => {
-  const at = head.playing ? "" : String(Math.round(head.at) / CYCLE);
-  settings = { ...settings, at, speed: String(head.speed) };
-  history.replaceState(null, "", write(settings));
+const transport = new Transport(playhead, () => {
+  save({ at: playhead.playing ? "" : String(Math.round(playhead.at) / CYCLE), speed: String(playhead.speed) });
 });
-const controls = new Controls(settings, (some) => {
-  settings = { ...settings, ...some };
-  history.replaceState(null, "", write(settings));
+const edgeFile = new EdgeFile();
+const controls = new Controls(
+  (changes) => {
+    save(changes);
+    showSettings();
+  },
+  (file) => edgeFile.read(file).then(showSettings),
+);
+const presetLinks = PRESETS.map(({ name, title }) => h("a", { href: `?preset=${name}`, click: followLink }, title));
+
+/** @param {Partial<Settings>} changes */
+function save(changes) {
+  settings = withChanges(settings, changes);
+  history.replaceState(null, "", formatQuery(settings));
+}
+
+/** Opens a preset without reloading the page, which keeps the keyboard focus. @param {MouseEvent} event */
+function followLink(event) {
+  if (event.ctrlKey || event.metaKey || event.shiftKey || event.altKey) return;
+  event.preventDefault();
+  history.pushState(null, "", /** @type {HTMLAnchorElement} */ (event.currentTarget).href);
+  openLocation();
+}
+
+/** Shows the settings and the playback position of the current URL. */
+function openLocation() {
+  settings = parseQuery(location.search);
+  playhead.speed = Number(settings.speed) > 0 ? Number(settings.speed) : 1;
+  playhead.seek(Number(settings.at) * CYCLE || 0);
+  playhead.playing = settings.at === "";
+  showSettings();
+}
+
+/** Updates the explanation and the controls, and starts the runs that have changed. */
+function showSettings() {
+  const preset = findPreset(settings.preset);
+  presetLinks.forEach((link, i) => set(link, "aria-current", PRESETS[i] === preset && "page"));
+  say(byId("explanation"), preset?.explanation ?? "Custom settings. Choose a preset above for a run with an explanation.");
+  document.title = preset ? `${preset.title} · bruit lab` : "bruit lab";
   controls.show(settings);
-  run();
-});
-
-/** Runs what the settings say, where it is not run already. */
-function run() {
-  const setups = [settings.setup, ...(settings.beside ? [settings.beside] : [])];
-  while (panes.length > setups.length) panes.pop()?.close();
-  while (panes.length < setups.length) {
-    const pane = new Pane((at) => transport.look(at), meter);
-    panes.push(pane);
-    byId("panes").append(pane.element);
-  }
-  byId("panes").dataset.count = String(panes.length);
-  setups.forEach((setup, i) => panes[i].show(setup, address(settings, setup)));
+  const wanted = setups(settings);
+  while (panes.length > wanted.length) panes.pop()?.close();
+  while (panes.length < wanted.length) panes.push(new Pane(transport, meter));
+  byId("panes").append(...panes.map((pane) => pane.element).filter((element) => !element.isConnected));
+  wanted.forEach((setup, i) => panes[i].show(setup, runUrl(settings, setup), settings.topology === "file" ? edgeFile : null));
 }
 
-/** Takes up where an address says that it stands. */
-function start() {
-  head.speed = Number(settings.speed) || 1;
-  if (settings.at !== "") head.look(Number(settings.at) * CYCLE);
-  run();
-}
-
-/** @param {number} frame */
+/** @param {number} frame The timestamp of the animation frame. */
 function draw(frame) {
   meter.spend(() => {
-    const ends = panes.map(({ course }) => course?.end ?? 0);
-    const end = Math.max(0, ...ends);
-    // One that is still on its way holds the others up: they share the clock.
-    const known = panes.every(({ course }) => course?.outcome) ? end : Math.min(...ends);
-    head.tick(frame, known);
-    const faults = { crash: crashed(settings.crash).at, cut: cutOff(settings.cut).span };
-    for (const pane of panes) pane.draw(head.at, end, faults);
-    transport.draw(end, faults);
-    tell();
+    const traces = panes.flatMap(({ trace }) => trace ?? []);
+    const end = Math.max(0, ...traces.map((trace) => trace.end));
+    // The panes share one clock, so it waits for the runs that are still loading.
+    const loading = panes.filter(({ trace, error }) => !trace?.outcome && !error);
+    playhead.tick(frame, Math.min(end, ...loading.map(({ trace }) => trace?.end ?? 0)));
+    const messages = Math.max(0, ...traces.flatMap(({ cycles }) => cycles.map((cycle) => cycle.messages)));
+    for (const pane of panes) pane.draw(playhead.at, { end, messages }, settings);
+    // A message counts as delivered one microsecond after its arrival.
+    transport.draw(end, panes[0].trace?.deliveries.map(({ at }) => at + 1) ?? [], faultTimes(settings));
+    showStatus(loading.length > 0);
   });
   meter.frame();
   requestAnimationFrame(draw);
 }
 
-function tell() {
-  const problems = panes.map(({ problem }) => problem).filter(Boolean);
-  const banner = byId("banner");
-  banner.hidden = problems.length === 0;
-  say(banner, problems.join("; "));
-  const done = panes.every(({ course }) => course?.outcome);
-  say(byId("summary"), problems.length > 0 ? "not run" : `${settings.nodes} nodes, seed ${settings.seed}${done ? "" : ", running"}`);
+/** @param {boolean} isLoading */
+function showStatus(isLoading) {
+  const errors = new Set(panes.map(({ error }) => error).filter(Boolean));
+  const isUnknown = settings.preset !== "" && !findPreset(settings.preset);
+  const problems = [...(isUnknown ? [`unknown preset "${settings.preset}": choose one from the list`] : []), ...errors];
+  set(byId("banner"), "hidden", problems.length === 0);
+  say(byId("banner"), problems.join("; "));
+  const nodes = settings.topology === "file" ? (panes[0].trace?.nodes ?? 0) : settings.nodes;
+  say(byId("summary"), errors.size > 0 ? "not run" : `${nodes} nodes, seed ${settings.seed}${isLoading ? ", running" : ""}`);
 }
 
-window.addEventListener("popstate", () => {
-  settings = read(location.search);
-  controls.show(settings);
-  start();
-});
-window.addEventListener("resize", () => panes.forEach((pane) => pane.forget()));
-startTheme(() => panes.forEach((pane) => pane.forget()));
-start();
+const invalidate = () => panes.forEach((pane) => pane.invalidate());
+byId("presets").append(...presetLinks);
+window.addEventListener("popstate", openLocation);
+window.addEventListener("resize", invalidate);
+startTheme(invalidate);
+openLocation();
 requestAnimationFrame(draw);

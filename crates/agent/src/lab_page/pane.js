@@ -1,131 +1,134 @@
-// One run: its nodes, its curve, its figures.
+// One run, with its stage, legend, outcome and chart.
 
 import { h, say, set } from "../page/dom.js";
-import { Curve } from "./curve.js";
+import { Chart } from "./chart.js";
 import { hex } from "./fnv.js";
+import { Legend } from "./legend.js";
 import { load } from "./load.js";
-import { CYCLE } from "./moment.js";
-import { title } from "./rules.js";
+import { isEndless, protocolOf, setupTitle } from "./protocols.js";
+import { faultTimes } from "./settings.js";
 import { Stage } from "./stage.js";
+import { ExchangeStory, NoteStory } from "./story.js";
+import { summarize, VIEWS } from "./views.js";
 
 /** @import {Meter} from "../page/meter.js" */
-/** @import {Course} from "./course.js" */
-/** @import {Moment} from "./moment.js" */
+/** @import {Scale} from "./chart.js" */
+/** @import {Settings} from "./settings.js" */
+/** @import {Snapshot} from "./snapshot.js" */
+/** @import {Trace} from "./trace.js" */
+/** @import {EdgeFile} from "./topology.js" */
+/** @import {Transport} from "./transport.js" */
 
 export class Pane {
-  /** @type {Course | null} */
-  course = null;
-  /** What went wrong. */
-  problem = "";
-  #address = "";
+  /** The run, or `null` until it has started. @type {Trace | null} */
+  trace = null;
+  /** The reason why the run failed, or empty. */
+  error = "";
+  /** Identifies the request of the current run. */
+  #request = "";
   #abort = new AbortController();
-  /** @type {Moment | null} */
-  #moment = null;
+  #view = VIEWS.epidemic;
+  #setup = "";
+  /** @type {Snapshot | null} */
+  #snapshot = null;
+  /** @type {ExchangeStory | NoteStory | null} */
+  #story = null;
   #stage = new Stage();
-  #curve;
+  #legend = new Legend();
+  #picture = h("div", { class: "picture" });
   #title = h("h2", {});
   #hash = h("code", { class: "hash", title: "Hash of all nodes' states at the end of each cycle" });
-  #facts = h("p", { class: "facts soft" });
   #outcome = h("p", { class: "outcome" });
-  #command = h("code", { class: "command", tabindex: 0, "aria-label": "Equivalent command line" });
-
+  #command = h("code", { class: "command", tabindex: 0, title: "Equivalent command line", hidden: true });
+  #chart;
+  #transport;
   #meter;
 
-  /** @param {(at: number) => void} look @param {Meter} meter */
-  constructor(look, meter) {
+  /** @param {Transport} transport @param {Meter} meter */
+  constructor(transport, meter) {
+    this.#transport = transport;
     this.#meter = meter;
-    this.#curve = new Curve(look);
-    this.element = h(
-      "section",
-      { class: "pane" },
-      h("header", { class: "head" }, this.#title, this.#hash),
-      this.#facts,
-      this.#stage.element,
-      this.#outcome,
-      this.#curve.element,
-      this.#command,
-    );
-    set(this.#stage.element, "role", "img");
+    this.#chart = new Chart((at) => transport.seek(at));
+    const header = h("header", { class: "head" }, this.#title, this.#hash);
+    const parts = [header, this.#legend.element, this.#picture, this.#outcome, this.#chart.element, this.#command];
+    this.element = h("section", { class: "pane" }, ...parts);
   }
 
-  /** Runs what is not run yet. @param {string} setup @param {string} address */
-  show(setup, address) {
-    if (address === this.#address) return;
-    this.#address = address;
+  /**
+   * Starts the run at `url`, unless the pane already shows it.
+   * @param {string} setup @param {string} url @param {EdgeFile | null} file The topology to send, if the run needs one.
+   */
+  show(setup, url, file) {
+    const request = `${url} ${file?.version}`;
+    if (request === this.#request) return;
+    this.#request = request;
     this.#abort.abort();
-    const abort = (this.#abort = new AbortController());
-    say(this.#title, title(setup));
-    set(this.element, "aria-label", title(setup));
-    this.problem = "";
-    let old = true;
-    const told = (/** @type {Course} */ course) => {
-      if (abort.signal.aborted) return;
-      if (old) this.#moment = null;
-      old = false;
-      this.course = course;
-    };
-    load(address, abort.signal, this.#meter, told).then((problem) => {
-      if (abort.signal.aborted) return;
-      this.problem = problem;
-      if (problem) this.#clear();
+    const { signal } = (this.#abort = new AbortController());
+    this.#reset(setup);
+    if (typeof file?.contents === "string") {
+      this.error = file.contents;
+      return;
+    }
+    const options = { signal, method: file ? "POST" : "GET", body: file?.contents };
+    load(url, options, this.#meter, (trace) => (this.trace = trace)).then((error) => {
+      if (!error || signal.aborted) return;
+      this.#reset(setup);
+      this.error = error;
     });
   }
 
-  /** What cannot be run is not shown. */
-  #clear() {
-    [this.course, this.#moment] = [null, null];
+  /** Removes the previous run, and prepares the view of `setup`. @param {string} setup */
+  #reset(setup) {
+    [this.trace, this.#snapshot, this.error] = [null, null, ""];
+    const view = (this.#view = VIEWS[protocolOf(setup).view ?? "epidemic"]);
+    this.#setup = setup;
+    if (view.name === "exchange") this.#story = new ExchangeStory((direction) => this.#transport.step(direction));
+    else this.#story = view.name === "detection" ? new NoteStory() : null;
+    this.#picture.replaceChildren(this.#stage.element, ...(this.#story ? [this.#story.element] : []));
+    set(this.element, "data-view", view.name);
+    for (const part of [this.element, this.#stage.element]) set(part, "aria-label", setupTitle(setup));
+    say(this.#title, setupTitle(setup));
+    set(this.#title, "title", setup);
+    for (const part of [this.#hash, this.#outcome, this.#command]) say(part, "");
+    this.#command.hidden = this.#chart.element.hidden = true;
     this.#stage.clear();
-    for (const part of [this.#hash, this.#facts, this.#outcome, this.#command]) say(part, "");
+    this.#legend.clear();
+    this.#chart.invalidate();
   }
 
-  /** It is not shown any more. */
+  /** Stops the run and removes the pane. */
   close() {
     this.#abort.abort();
     this.element.remove();
   }
 
-  /** Colours or sizes changed. */
-  forget() {
-    this.#stage.forget();
-    this.#curve.forget();
+  /** Repaints the pane in the next frame, after the colours or the size have changed. */
+  invalidate() {
+    this.#stage.invalidate();
+    this.#chart.invalidate();
   }
 
-  /**
-   * @param {number} at
-   * @param {number} end Of all runs that are shown.
-   * @param {{crash: number | null, cut: number[] | null}} faults
-   */
-  draw(at, end, faults) {
-    const { course } = this;
-    if (!course) return;
-    const shown = Math.min(at, Math.max(course.end, 0));
-    if (!this.#moment || shown < this.#moment.at) this.#moment = course.before(shown);
-    this.#moment.advance(course, shown);
-    this.#stage.draw(course, this.#moment, faults);
-    this.#curve.draw(course, shown, end);
-    this.#tell(course, this.#moment);
+  /** @param {number} time @param {Scale} scale @param {Settings} settings */
+  draw(time, scale, settings) {
+    const [trace, view] = [this.trace, this.#view];
+    if (!trace) return;
+    const at = Math.min(time, trace.end);
+    if (!this.#snapshot || at < this.#snapshot.at) this.#snapshot = trace.snapshotAt(at);
+    const snapshot = this.#snapshot;
+    snapshot.advance(trace, at);
+    say(this.#hash, hex(snapshot.hash));
+    set(this.#hash, "data-cycle", snapshot.cycle);
+    say(this.#outcome, summarize(view, trace, view.name === "average" || isEndless(this.#setup)));
+    set(this.element, "data-topology", trace.topology?.name);
+    say(this.#command, trace.command);
+    set(this.#command, "hidden", trace.command === "");
+    set(this.#chart.element, "hidden", false);
+    this.#legend.draw(trace, view, snapshot);
+    this.#story?.draw(trace, at);
+    this.#stage.draw({ trace, view, snapshot, byInfection: settings.layout === "infection", cut: faultTimes(settings).cut });
+    const chart = settings.chart === "states" || settings.chart === "messages" ? settings.chart : view.chart;
+    // Logistic growth assumes that every informed node contacts random peers.
+    const isLogistic = view.name === "epidemic" && !trace.topology && !protocolOf(this.#setup).sendLoop;
+    this.#chart.draw(trace, { chart, isLogistic }, at, scale);
   }
-
-  /** @param {Course} course @param {Moment} moment */
-  #tell(course, { counts, hash, cycle }) {
-    const [s, i, r, x] = counts;
-    const { one_in } = course.cycles[Math.max(0, Math.min(cycle + 1, course.cycles.length - 1))] ?? { one_in: 1 };
-    const facts = [`S ${s}`, `I ${i}`, `R ${r}`, ...(x > 0 ? [`down ${x}`] : [])];
-    say(this.#hash, hex(hash));
-    set(this.#hash, "data-cycle", cycle);
-    say(this.#facts, `${facts.join("  ·  ")}${one_in > 1 ? `  ·  one message in ${one_in} is shown` : ""}`);
-    set(this.#stage.element, "aria-label", `${course.nodes} nodes: ${facts.join(", ")}`);
-    say(this.#outcome, summed(course));
-    say(this.#command, course.command);
-  }
-}
-
-/** @param {Course} course */
-function summed({ outcome, end }) {
-  if (!outcome) return `running: cycle ${Math.max(0, end / CYCLE)}`;
-  const { residue, traffic, t50, t99, cycles, over } = outcome;
-  const times = [t50 === null ? "" : `50 % by cycle ${t50}`, t99 === null ? "" : `99 % by cycle ${t99}`].filter(Boolean);
-  const missed = `${(residue * 100).toFixed(2)} % missed`;
-  const ended = over ? `finished after ${cycles} cycles` : `stopped after ${cycles} cycles`;
-  return [missed, `${traffic.toFixed(2)} copies per node`, ...times, ended].join(" · ");
 }

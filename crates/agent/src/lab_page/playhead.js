@@ -1,32 +1,40 @@
-// The time that all panes show, in microseconds of the run.
+// The time that all panes show, in microseconds.
 
-import { CYCLE } from "./moment.js";
+import { CYCLE } from "./snapshot.js";
+
+/** The maximum time by which one frame advances playback, in milliseconds. It prevents a jump after the tab was hidden. */
+const MAX_FRAME_MS = 100;
 
 export class Playhead {
   at = 0;
   playing = true;
-  /** Cycles a second. */
+  /** In cycles per second. */
   speed = 1;
-  #last = 0;
+  #lastFrame = 0;
 
-  /** @param {number} at */
-  look(at) {
+  /** Pauses at a time. @param {number} at */
+  seek(at) {
     this.playing = false;
-    this.at = Math.max(0, at);
-  }
-
-  /** To the end of this cycle, or of the one before. @param {1 | -1} way */
-  step(way) {
-    this.look(CYCLE * (way > 0 ? Math.floor(this.at / CYCLE) + 1 : Math.ceil(this.at / CYCLE) - 1));
+    this.at = Math.max(0, Math.round(at));
   }
 
   /**
-   * @param {number} frame The browser's time of this frame, in milliseconds.
-   * @param {number} end What is known reaches so far.
+   * Pauses at the next or the previous stop. If there is none, the end of a cycle serves as one.
+   * @param {1 | -1} direction
+   * @param {number[]} stops In ascending order.
+   */
+  step(direction, stops) {
+    const stop = direction > 0 ? stops.find((stop) => stop > this.at) : stops.findLast((stop) => stop < this.at);
+    this.seek(stop ?? CYCLE * (direction > 0 ? Math.floor(this.at / CYCLE) + 1 : Math.ceil(this.at / CYCLE) - 1));
+  }
+
+  /**
+   * @param {number} frame The timestamp of the animation frame, in milliseconds.
+   * @param {number} end The time up to which the runs are loaded.
    */
   tick(frame, end) {
-    const passed = Math.min(frame - this.#last, 100);
-    this.#last = frame;
-    if (this.playing) this.at = Math.min(Math.max(this.at, 0) + passed * 1_000 * this.speed, Math.max(end, 0));
+    const elapsed = Math.min(frame - this.#lastFrame, MAX_FRAME_MS);
+    this.#lastFrame = frame;
+    if (this.playing) this.at = Math.min(this.at + elapsed * 1_000 * this.speed, Math.max(end, 0));
   }
 }

@@ -1,14 +1,16 @@
-// All that decides what is shown. It is the address of the page, and nothing else is.
+// The settings of the page, which are stored only in its URL.
 
-import { CYCLE } from "./moment.js";
-
-/** Settings of a run, by the names of the command line. */
-const RUN = /** @type {const} */ (["setup", "nodes", "seed", "loss", "latency", "crash", "churn", "cut", "horizon"]);
+import { PRESETS } from "./presets.js";
+import { isEndless } from "./protocols.js";
+import { CYCLE } from "./snapshot.js";
 
 /**
  * @typedef {object} Settings
- * @property {string} setup
- * @property {string} beside The set-up of the second pane; empty without one.
+ * @property {string} preset The name of the preset that the runs belong to, or empty.
+ * @property {string} setup The protocol of the first pane, as on the command line.
+ * @property {string} beside The protocol of the second pane, or empty.
+ * @property {string} third The protocol of the third pane, or empty.
+ * @property {string} topology A model, `file` for an edge list that the user chooses, or empty.
  * @property {string} nodes
  * @property {string} seed
  * @property {string} loss
@@ -17,14 +19,40 @@ const RUN = /** @type {const} */ (["setup", "nodes", "seed", "loss", "latency", 
  * @property {string} churn
  * @property {string} cut
  * @property {string} horizon
- * @property {string} at The cycle at which it stands still; empty while it plays.
- * @property {string} speed Cycles a second.
+ * @property {string} until The cycle up to which a finished run continues, or empty for the default.
+ * @property {string} layout `infection` arranges the nodes by who infected whom. Empty selects the protocol's layout.
+ * @property {string} chart `states` or `messages`. Empty selects the protocol's chart.
+ * @property {string} at The cycle at which playback is paused, or empty while it plays.
+ * @property {string} speed In cycles per second.
  */
 
+/** @typedef {{crash: number | null, cut: number[] | null}} Faults The times of the crash and the partition, in microseconds. */
+
+/** The settings that select a protocol, one for each pane. */
+export const PANES = /** @type {const} */ (["setup", "beside", "third"]);
+/** The settings that all panes send to the server. */
+const SHARED = /** @type {const} */ ([
+  "topology",
+  "nodes",
+  "seed",
+  "loss",
+  "latency",
+  "crash",
+  "churn",
+  "cut",
+  "horizon",
+  "until",
+]);
+/** The default of `until` for a protocol that never stops sending. */
+const ENDLESS_UNTIL = "30";
+
 /** @type {Settings} */
-const USUAL = {
+const DEFAULTS = {
+  preset: "",
   setup: "rumor:exchange=push,k=3",
   beside: "",
+  third: "",
+  topology: "",
   nodes: "1000",
   seed: "1",
   loss: "0%",
@@ -33,43 +61,75 @@ const USUAL = {
   churn: "0%",
   cut: "",
   horizon: "1000",
+  until: "",
+  layout: "",
+  chart: "",
   at: "",
   speed: "1",
 };
+const NAMES = /** @type {(keyof Settings)[]} */ (Object.keys(DEFAULTS));
 
-/** @param {string} query @returns {Settings} */
-export function read(query) {
+/** @param {string} name */
+export const findPreset = (name) => PRESETS.find((preset) => preset.name === name);
+
+/** Returns the settings of a preset, or the defaults if there is no such preset. @param {string} name @returns {Settings} */
+const baseSettings = (name) => ({ ...DEFAULTS, ...findPreset(name)?.settings, preset: name });
+
+/**
+ * Applies changes. If they alter a preset's runs, its explanation no longer applies, so the preset is dropped.
+ * @param {Settings} settings @param {Partial<Settings>} changes @returns {Settings}
+ */
+export function withChanges(settings, changes) {
+  const changed = { ...settings, ...changes };
+  return [...PANES, ...SHARED].every((name) => changed[name] === settings[name]) ? changed : { ...changed, preset: "" };
+}
+
+/** Parses a query string. An empty one selects the first preset. @param {string} query */
+export function parseQuery(query) {
   const given = new URLSearchParams(query);
-  const names = /** @type {(keyof Settings)[]} */ (Object.keys(USUAL));
-  return /** @type {Settings} */ (Object.fromEntries(names.map((name) => [name, given.get(name) ?? USUAL[name]])));
+  const base = baseSettings(given.size === 0 ? PRESETS[0].name : (given.get("preset") ?? ""));
+  return withChanges(base, Object.fromEntries(NAMES.map((name) => [name, given.get(name) ?? base[name]])));
 }
 
-/** @param {Settings} settings As an address of the page. */
-export function write(settings) {
-  const names = /** @type {(keyof Settings)[]} */ (Object.keys(USUAL));
-  const said = names.filter((name) => name === "setup" || settings[name] !== USUAL[name]);
-  return `?${new URLSearchParams(said.map((name) => [name, settings[name]]))}`;
+/** Formats the settings that differ from their preset or from the defaults. @param {Settings} settings */
+export function formatQuery(settings) {
+  const [base, always] = [baseSettings(settings.preset), settings.preset ? "preset" : "setup"];
+  const names = NAMES.filter((name) => name === always || settings[name] !== base[name]);
+  return `?${new URLSearchParams(names.map((name) => [name, settings[name]]))}`;
 }
 
-/** @param {Settings} settings @param {string} setup The address of a run. */
-export function address(settings, setup) {
-  const said = RUN.filter((name) => settings[name] !== "").map((name) => [name, name === "setup" ? setup : settings[name]]);
-  return `/v1/lab/run?${new URLSearchParams(said)}`;
+/** Returns the protocol of each pane. @param {Settings} settings */
+export const setups = (settings) => PANES.filter((pane) => pane === "setup" || settings[pane]).map((pane) => settings[pane]);
+
+/** Returns the URL that streams one pane's run. @param {Settings} settings @param {string} setup */
+export function runUrl(settings, setup) {
+  const all = { ...settings, until: settings.until || (setups(settings).some(isEndless) ? ENDLESS_UNTIL : "") };
+  const shared = SHARED.filter((name) => all[name] !== "").map((name) => [name, all[name]]);
+  return `/v1/lab/run?${new URLSearchParams([["setup", setup], ...shared])}`;
 }
 
-/** After which share of its sends the root crashes; empty if not so. @param {string} crash `root@50%` */
-export function rooted(crash) {
+/** Returns the percentage in a crash such as `root@50%`, or an empty string for any other. @param {string} crash */
+export function parseRootCrash(crash) {
   return /^root@([\d.]+)%?$/.exec(crash)?.[1] ?? "";
 }
 
-/** A share of the nodes crashes after a cycle. @param {string} crash `20%@5` */
-export function crashed(crash) {
+/** Parses a crash such as `20%@5`. Any other yields a share of zero. @param {string} crash */
+export function parseCrash(crash) {
   const [, share, after] = /^([\d.]+)%?@(\d+)$/.exec(crash) ?? ["", "0", "5"];
-  return { share, after, at: Number(share) > 0 ? Number(after) * CYCLE : null };
+  return { share, after };
 }
 
-/** The halves are cut off from each other. @param {string} cut `3..8` */
-export function cutOff(cut) {
+/** Parses a partition such as `3..8`. @param {string} cut */
+export function parseCut(cut) {
   const [, from, to] = /^(\d+)\.\.(\d+)$/.exec(cut) ?? ["", "", ""];
-  return { from, to, span: cut === "" ? null : [(Number(from) - 1) * CYCLE, (Number(to) - 1) * CYCLE] };
+  return { from, to };
+}
+
+/** @param {Settings} settings @returns {Faults} */
+export function faultTimes({ crash, cut }) {
+  const [{ share, after }, { from, to }] = [parseCrash(crash), parseCut(cut)];
+  return {
+    crash: Number(share) > 0 ? Number(after) * CYCLE : null,
+    cut: from === "" ? null : [(Number(from) - 1) * CYCLE, (Number(to) - 1) * CYCLE],
+  };
 }

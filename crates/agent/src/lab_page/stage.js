@@ -1,191 +1,138 @@
-// The nodes of a run as discs whose colour and shape say their state, and the messages between them where they are now.
-//
-// The discs lie on a canvas of their own, on which only those are drawn anew that changed.
+// The picture of a run, on three canvases: the lines, the nodes above them, and the packets on top. The nodes have their own
+// canvas, so that a frame of a large run repaints only those that changed.
 
-import { h } from "../page/dom.js";
-import { ink, sharpen } from "../page/ink.js";
-import { CRASHED, CYCLE, INFECTIVE, REMOVED, SUSCEPTIBLE, WIDTH } from "./moment.js";
-import { places } from "./places.js";
+import { h, set } from "../page/dom.js";
+import { sharpen } from "../page/ink.js";
+import { paintNodes, repaintNodes } from "./glyphs.js";
+import { chooseLayout, MAX_NAMED_NODES } from "./layout.js";
+import { paintEstimateAxis, paintLines, paintNames, paintPackets, paintPartition } from "./marks.js";
+import { CRASHED, CYCLE } from "./snapshot.js";
+import { nodeName } from "./story.js";
+import { paintLinks } from "./topology.js";
 
-/** @import {Ink} from "../page/ink.js" */
-/** @import {Course} from "./course.js" */
-/** @import {Moment} from "./moment.js" */
-/** @import {Places} from "./places.js" */
+/** @import {Pairs} from "./graph.js" */
+/** @import {Layout, Positions} from "./layout.js" */
+/** @import {Snapshot} from "./snapshot.js" */
+/** @import {Trace} from "./trace.js" */
+/** @import {View} from "./views.js" */
 
-/** By state. @type {Ink[]} */
-const INKS = ["left", "event", "swim", "dead"];
-/** Discs smaller than this are squares: nobody sees the difference, and they cost a third. */
-const SMALL = 2.5;
-/** Messages drawn at once; more are fog. */
-const MAX_MESSAGES = 4_000;
+/** @typedef {{trace: Trace, view: View, snapshot: Snapshot, byInfection: boolean, cut: number[] | null}} Frame */
+
+/**
+ * The maximum number of arrows in a layout that does not follow them. Beyond it, only the last cycle's infections are shown. The
+ * same applies on a topology, where arrows would hide the links.
+ */
+const MAX_CROSSING_ARROWS = 100;
 
 export class Stage {
-  #discs = h("canvas", {});
-  #messages = h("canvas", { "aria-hidden": "true" });
-  element = h("div", { class: "field-of-nodes" }, this.#discs, this.#messages);
-  /** @type {Places | null} */
-  #places = null;
-  /** @type {CanvasRenderingContext2D | null} */
-  #context = null;
-  #size = [0, 0, 0];
-  /** @type {Moment | null} What the discs show. */
+  #lines = h("canvas", {});
+  #nodes = h("canvas", {});
+  #packets = h("canvas", {});
+  element = h("div", { class: "field-of-nodes", role: "img" }, this.#lines, this.#nodes, this.#packets);
+  /** The layout, and the inputs that selected it. @type {{trace: Trace, inputs: string, layout: Layout} | null} */
+  #chosen = null;
+  /** @type {Positions & {width: number, height: number} | null} */
+  #positions = null;
+  /** The snapshot that the canvas of the nodes shows. @type {Snapshot | null} */
   #shown = null;
   /** The inputs of the last frame. An unchanged frame is not painted again. */
   #painted = "";
 
-  /** Everything is drawn anew. */
-  forget() {
+  /** Makes the next call of `draw` repaint everything. */
+  invalidate() {
     this.#shown = null;
   }
 
-  /** Nothing is shown. */
   clear() {
-    for (const canvas of [this.#discs, this.#messages]) canvas.width = 0;
+    for (const canvas of [this.#lines, this.#nodes, this.#packets]) canvas.width = 0;
     this.#shown = null;
   }
 
-  /**
-   * @param {Course} course
-   * @param {Moment} moment
-   * @param {{crash: number | null, cut: number[] | null}} faults
-   */
-  draw(course, moment, { cut }) {
+  /** @param {Frame} frame */
+  draw(frame) {
+    const { trace, snapshot, cut } = frame;
     const [width, height] = [this.element.clientWidth, this.element.clientHeight];
     if (width === 0 || height === 0) return;
-    if (this.#size.join() !== [width, height, course.nodes].join()) {
-      this.#size = [width, height, course.nodes];
-      this.#places = places(course.nodes, width, height);
+    const layout = this.#layout(frame);
+    if (this.#positions?.width !== width || this.#positions.height !== height) {
+      this.#positions = { ...layout.place(width, height), width, height };
       this.#shown = null;
     }
-    const inputs = [moment.at, course.cycles.length, cut, window.devicePixelRatio].join();
-    if (this.#shown === moment && moment.touched.length === 0 && inputs === this.#painted) return;
+    const inputs = [snapshot.at, trace.cycles.length, cut, window.devicePixelRatio].join();
+    if (this.#shown === snapshot && snapshot.changed.length === 0 && inputs === this.#painted) return;
     this.#painted = inputs;
-    const at = /** @type {Places} */ (this.#places);
-    if (this.#shown !== moment || !this.#context || moment.touched.length * 4 > course.nodes) {
-      this.#context = sharpen(this.#discs, width, height);
-      paint(this.#context, moment.state, moment.state.keys(), at);
-    } else if (moment.touched.length > 0) again(this.#context, moment.state, moment.touched, at);
-    moment.touched = [];
-    this.#shown = moment;
-    const context = sharpen(this.#messages, width, height);
-    if (cut && moment.at >= cut[0] && moment.at < cut[1]) wall(context, at.middle, height);
-    under(context, course, moment.at, at);
+    const positions = this.#positions;
+    const { estimateY, divider } = positions;
+    if (estimateY) snapshot.estimates.forEach((estimate, node) => (positions.y[node] = estimateY(estimate)));
+    this.#paintLines(frame, layout, positions);
+    this.#paintNodes(snapshot, layout, positions);
+    const context = sharpen(this.#packets, width, height);
+    if (cut && divider && snapshot.at >= cut[0] && snapshot.at < cut[1]) paintPartition(context, divider, height);
+    paintPackets(context, trace, snapshot.at, positions);
   }
-}
 
-/**
- * Some nodes, one path for each state.
- * @param {CanvasRenderingContext2D} context
- * @param {Uint8Array} state
- * @param {Iterable<number>} nodes
- * @param {Places} at
- */
-function paint(context, state, nodes, at) {
-  const by = /** @type {number[][]} */ ([[], [], [], []]);
-  for (const node of nodes) by[state[node]].push(node);
-  by.forEach((alike, shape) => {
-    if (alike.length === 0) return;
-    context.beginPath();
-    for (const node of alike) glyph(context, shape, node, at);
-    finish(context, shape, at);
-  });
-}
-
-/**
- * Some nodes in their places, over what was there.
- * @param {CanvasRenderingContext2D} context
- * @param {Uint8Array} state
- * @param {number[]} nodes
- * @param {Places} at
- */
-function again(context, state, nodes, at) {
-  const reach = at.radius * 1.2;
-  for (const node of nodes) context.clearRect(at.x[node] - reach, at.y[node] - reach, 2 * reach, 2 * reach);
-  // Twice in one path would leave a hole, and a paler edge.
-  paint(context, state, new Set(nodes), at);
-}
-
-/**
- * Susceptible a ring, infective a large disc, removed a small square, gone a cross.
- * @param {CanvasRenderingContext2D} context
- * @param {number} shape
- * @param {number} node
- * @param {Places} at
- */
-function glyph(context, shape, node, { x, y, radius }) {
-  const [cx, cy] = [x[node], y[node]];
-  const size = shape === INFECTIVE ? radius * 1.1 : shape === REMOVED ? radius * 0.72 : radius * 0.7;
-  if (shape === CRASHED) {
-    context.moveTo(cx - size, cy - size);
-    context.lineTo(cx + size, cy + size);
-    context.moveTo(cx + size, cy - size);
-    context.lineTo(cx - size, cy + size);
-  } else if (shape === REMOVED || radius < SMALL) {
-    const side = shape === SUSCEPTIBLE ? size * 0.8 : size;
-    context.rect(cx - side, cy - side, 2 * side, 2 * side);
-  } else {
-    context.moveTo(cx + size, cy);
-    context.arc(cx, cy, size, 0, 2 * Math.PI);
-  }
-}
-
-/** @param {CanvasRenderingContext2D} context @param {number} shape @param {Places} at */
-function finish(context, shape, { radius }) {
-  context.fillStyle = context.strokeStyle = ink(INKS[shape]);
-  const lines = shape === CRASHED || (shape === SUSCEPTIBLE && radius >= SMALL);
-  context.lineWidth = shape === CRASHED ? Math.max(0.8, radius * 0.28) : Math.max(1, radius * 0.16);
-  if (lines) context.stroke();
-  else context.fill();
-}
-
-/** What parts the halves. @param {CanvasRenderingContext2D} context @param {number} x @param {number} height */
-function wall(context, x, height) {
-  context.strokeStyle = ink("dead");
-  context.lineWidth = 2;
-  context.setLineDash([7, 5]);
-  context.beginPath();
-  context.moveTo(x, 2);
-  context.lineTo(x, height - 2);
-  context.stroke();
-  context.setLineDash([]);
-}
-
-/**
- * Messages that are under way, each where it is now; one that is lost comes half the way.
- * @param {CanvasRenderingContext2D} context
- * @param {Course} course
- * @param {number} now
- * @param {Places} at
- */
-function under(context, course, now, { x, y, radius }) {
-  const side = Math.min(4, Math.max(1.5, radius * 0.5));
-  let drawn = 0;
-  context.beginPath();
-  for (let cycle = Math.max(0, Math.floor((now - course.longest) / CYCLE)); cycle < course.cycles.length; cycle++) {
-    const { packets } = course.cycles[cycle];
-    if (packets.length > 0 && packets[0] > now) break;
-    for (let i = first(packets, now - course.longest); i < packets.length && packets[i] <= now; i += WIDTH) {
-      const [sent, arrives, from, to] = [packets[i], packets[i + 1], packets[i + 2], packets[i + 3]];
-      const gone = (now - sent) / ((arrives < 0 ? sent + course.longest : arrives) - sent);
-      if (gone > (arrives < 0 ? 0.5 : 1) || drawn === MAX_MESSAGES) continue;
-      drawn += 1;
-      context.rect(x[from] + (x[to] - x[from]) * gone - side / 2, y[from] + (y[to] - y[from]) * gone - side / 2, side, side);
+  /** @param {Frame} frame */
+  #layout({ trace, view, snapshot, byInfection: wanted }) {
+    const byInfection = wanted && trace.outcome !== null;
+    const inputs = [byInfection, view.name === "tree" && snapshot.edgeChanges].join();
+    if (this.#chosen?.trace !== trace || this.#chosen.inputs !== inputs) {
+      this.#chosen = { trace, inputs, layout: chooseLayout(trace, view, snapshot, byInfection) };
+      this.#positions = null;
+      set(this.element, "data-layout", this.#chosen.layout.name);
     }
+    return this.#chosen.layout;
   }
-  context.fillStyle = ink("suspect");
-  context.fill();
+
+  /** @param {Snapshot} snapshot @param {Layout} layout @param {Positions & {width: number, height: number}} positions */
+  #paintNodes(snapshot, layout, positions) {
+    const { states, changed } = snapshot;
+    const context = this.#nodes.getContext("2d");
+    if (context && this.#shown === snapshot && layout.name === "columns" && changed.length * 4 <= states.length) {
+      repaintNodes(context, states, changed, positions);
+    } else {
+      paintNodes(sharpen(this.#nodes, positions.width, positions.height), states, states.keys(), positions);
+    }
+    snapshot.changed = [];
+    this.#shown = snapshot;
+  }
+
+  /** @param {Frame} frame @param {Layout} layout @param {Positions & {width: number, height: number}} positions */
+  #paintLines({ trace, view, snapshot }, layout, positions) {
+    const { width, height, radius, estimateY } = positions;
+    const context = sharpen(this.#lines, width, height);
+    if (estimateY) paintEstimateAxis(context, estimateY, trace.cycles[snapshot.cycle].average ?? NaN, width);
+    if (trace.topology) paintLinks(context, trace.topology, snapshot, positions);
+    const edges = snapshot.edgePairs();
+    const isBroken = (/** @type {number[]} */ edge) => edge.some((node) => snapshot.states[node] === CRASHED);
+    const [broken, intact] = [edges.filter(isBroken), edges.filter((edge) => !isBroken(edge))];
+    paintLines(context, broken, positions, { color: "dead", width: 1, alpha: 0.5, dash: [3, 3] });
+    paintLines(context, intact, positions, { color: "soft", width: 1.2, alpha: 0.75 });
+    const arrows = view.arrows ? infectionArrows(trace, snapshot.at, layout) : [];
+    paintLines(context, arrows, positions, {
+      color: "event",
+      width: radius > 3 ? 1.4 : 0.8,
+      alpha: 0.6,
+      head: Math.min(7, 1.2 * radius),
+    });
+    const message = trace.deliveries.findLast(({ at }) => at < snapshot.at);
+    if (message) paintLines(context, [[message.from, message.to]], positions, { color: "state", width: 2, head: 9 });
+    if (trace.nodes <= MAX_NAMED_NODES && (trace.topology ? layout.name === "graph" : layout.name === "circle")) {
+      const names = trace.topology ? (trace.topology.names ?? []) : positions.x.map((_, node) => nodeName(node));
+      paintNames(context, names, positions, width, height);
+    }
+    const drawn = intact.length + (trace.topology?.links.length ?? 0);
+    const edgeCounts = `${drawn} edges, ${broken.length} edges to crashed nodes`;
+    set(this.element, "aria-label", `${trace.nodes} nodes, ${edgeCounts}, ${arrows.length} infections`);
+  }
 }
 
 /**
- * Where the packets begin that were sent at this time or later.
- * @param {number[]} packets @param {number} at
+ * Returns the infections to draw, as pairs of the sender and the receiver.
+ * @param {Trace} trace @param {number} now @param {Layout} layout @returns {Pairs}
  */
-function first(packets, at) {
-  let [low, high] = [0, packets.length / WIDTH];
-  while (low < high) {
-    const middle = (low + high) >> 1;
-    if (packets[middle * WIDTH] < at) low = middle + 1;
-    else high = middle;
-  }
-  return low * WIDTH;
+function infectionArrows({ infections, nodes, topology }, now, layout) {
+  const showsAll = layout.name === "infection" || layout.name === "tree" || (nodes <= MAX_CROSSING_ARROWS && !topology);
+  const end = infections.findLastIndex(({ at }) => at < now) + 1;
+  const shown = infections.slice(showsAll ? 0 : Math.max(0, end - MAX_CROSSING_ARROWS), end);
+  return shown.filter(({ at, from }) => from >= 0 && (showsAll || at >= now - CYCLE)).map(({ from, to }) => [from, to]);
 }

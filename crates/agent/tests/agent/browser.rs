@@ -135,6 +135,16 @@ fn lab_page_matches_command_line() {
 }
 
 #[test]
+fn lab_presets_show_what_they_explain() {
+    run_js_tests("lab_presets.mjs");
+}
+
+#[test]
+fn lab_page_draws_topologies() {
+    run_js_tests("lab_topology.mjs");
+}
+
+#[test]
 fn ten_thousand_nodes_are_played() {
     run_js_tests("lab_many.mjs");
 }

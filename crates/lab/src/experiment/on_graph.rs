@@ -1,5 +1,6 @@
 //! Experiments on a [topology](crate::topology).
 
+use super::detail::Recording;
 use super::timed::{self, CycleTrace};
 use super::{Estimate, Experiment, Outcome, Round, Setup, Standalone, State, Subject};
 use crate::topology::{Graph, LinkCounters, LinkTraffic, Topology};
@@ -21,7 +22,7 @@ pub struct OnGraph {
 /// The engine of a run, with its callback for each cycle.
 pub(super) enum Engine<'a> {
     Cycles(&'a mut dyn FnMut(&Round) -> bool),
-    Timed(&'a mut dyn FnMut(&CycleTrace) -> bool),
+    Timed(Recording, &'a mut dyn FnMut(&CycleTrace) -> bool),
 }
 
 impl OnGraph {
@@ -95,7 +96,7 @@ fn run<S: Subject>(
     let restricted = Restricted { subject, links: Rc::new(LinkCounters::new(graph)), may_split };
     let outcome = match engine {
         Engine::Cycles(on_cycle) => super::watch_while(&restricted, experiment, on_cycle),
-        Engine::Timed(on_cycle) => timed::watch(&restricted, experiment, on_cycle),
+        Engine::Timed(recording, on_cycle) => timed::watch(&restricted, experiment, recording, on_cycle),
     };
     (outcome, Rc::into_inner(restricted.links).expect("the engine has been dropped").finish())
 }

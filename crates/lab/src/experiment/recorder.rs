@@ -1,4 +1,5 @@
 use super::delays::Delays;
+use super::detail::Detail;
 use super::timed::{CRASHED, Change, CycleTrace, Packet};
 use super::{Round, State};
 
@@ -69,7 +70,8 @@ impl Recorder {
         changes.iter().for_each(|change| self.delays.record(change));
         packets.sort_by_key(|packet| packet.sent_us);
         self.sent = 0;
-        CycleTrace { round, hash: self.hash, changes, one_in: std::mem::replace(&mut self.one_in, 1), packets }
+        let one_in = std::mem::replace(&mut self.one_in, 1);
+        CycleTrace { round, hash: self.hash, changes, one_in, packets, detail: Detail::default() }
     }
 
     /// Records that a node crashed or left.

@@ -1,3 +1,4 @@
+use super::detail::Recording;
 use super::on_graph::Engine;
 use super::timed::CycleTrace;
 use super::{CATALOG, Crash, Experiment, FullStack, OnGraph, Outcome, Round, Setup, Standalone};
@@ -94,11 +95,24 @@ impl Runnable {
     pub fn run_timed_links(
         &self,
         experiment: &Experiment,
+        on_cycle: impl FnMut(&CycleTrace) -> bool,
+    ) -> (Outcome, Option<LinkTraffic>) {
+        self.record(experiment, Recording::default(), on_cycle)
+    }
+
+    /// Like [`run_timed_links`](Self::run_timed_links), and records what `recording` selects, unless the nodes are full-stack.
+    ///
+    /// # Panics
+    /// Panics if there are fewer than two nodes.
+    pub fn record(
+        &self,
+        experiment: &Experiment,
+        recording: Recording,
         mut on_cycle: impl FnMut(&CycleTrace) -> bool,
     ) -> (Outcome, Option<LinkTraffic>) {
         match self {
-            Runnable::Standalone(standalone) => (standalone.subject().timed(experiment, &mut on_cycle), None),
-            Runnable::OnGraph(on_graph) => on_graph.run(experiment, Engine::Timed(&mut on_cycle)),
+            Runnable::Standalone(standalone) => (standalone.subject().timed(experiment, recording, &mut on_cycle), None),
+            Runnable::OnGraph(on_graph) => on_graph.run(experiment, Engine::Timed(recording, &mut on_cycle)),
             Runnable::FullStack(full_stack) => (full_stack.watch(experiment, &mut on_cycle), None),
         }
     }

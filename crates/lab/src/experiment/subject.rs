@@ -73,6 +73,10 @@ pub trait Subject {
     fn sends(&self, _me: PeerId, _peers: &dyn Peers) -> Option<u32> {
         None
     }
+    /// Returns the parent of node `me`, given its peers, if the item travels down a tree from `origin`.
+    fn parent(&self, _me: PeerId, _origin: PeerId, _peers: &dyn Peers) -> Option<PeerId> {
+        None
+    }
     /// Returns whether a message belongs to the send loop of the origin.
     fn is_send(_: &<Self::Protocol as Protocol>::Message) -> bool {
         false

@@ -8,6 +8,7 @@
 //! end of each cycle: 0 for susceptible, 1 for infective, 2 for removed and 3 for crashed. With churn there are more
 //! [slots](Experiment::places) than nodes, and a vacant slot is also hashed as 3.
 
+use super::detail::{Detail, EdgeChange, EstimateChange, Recording};
 use super::on_graph::is_confined;
 use super::population::Population;
 use super::recorder::Recorder;
@@ -59,18 +60,34 @@ pub struct CycleTrace {
     pub one_in: u64,
     /// The sampled packets, in order of send time.
     pub packets: Vec<Packet>,
+    /// The protocol-specific events, if a [`Recording`] selects them.
+    pub detail: Detail,
 }
 
 /// Runs a subject as a timed simulation. Calls `on_cycle` after each cycle, and stops if it returns `false`.
 ///
 /// # Panics
 /// Panics if there are fewer than two nodes.
-pub(super) fn watch<S: Subject>(subject: &S, experiment: &Experiment, on_cycle: &mut dyn FnMut(&CycleTrace) -> bool) -> Outcome {
+pub(super) fn watch<S: Subject>(
+    subject: &S,
+    experiment: &Experiment,
+    recording: Recording,
+    on_cycle: &mut dyn FnMut(&CycleTrace) -> bool,
+) -> Outcome {
     let links = experiment.latency.unwrap_or_default().links(experiment.loss_ppm);
     let longest = links.longest().as_micros() as u64;
     assert!(experiment.nodes >= 2, "an experiment needs at least two nodes");
     let (n, overlay) = (experiment.slots(), subject.overlay(experiment));
-    let mut watcher = Watcher { subject, true_average: TrueAverage::default(), record: Recorder::new(n), wasted: 0 };
+    let detail =
+        recording.detail_for(experiment).map(|detail| Detail { edges: tree_edges(subject, experiment, &overlay), ..detail });
+    let mut watcher = Watcher {
+        subject,
+        true_average: TrueAverage::default(),
+        record: Recorder::new(n),
+        detail,
+        wasted: 0,
+        has_finished: false,
+    };
     let node = |i: u32| subject.node(PeerId(u64::from(i) + 1));
     let mid_send = experiment.mid_send(subject, &overlay);
     let mut solo = Solo::with_overlay(experiment.seed, links, overlay, 1, node);
@@ -84,6 +101,7 @@ pub(super) fn watch<S: Subject>(subject: &S, experiment: &Experiment, on_cycle: 
     }
     solo.command_observed(&mut watcher, experiment.origin(), |protocol, cx| subject.begin(protocol, cx));
     let (mut outcome, mut received, mut totals) = (Outcome::default(), 0, TrafficTotals::default());
+    let mut finished = None;
     for cycle in 0.. {
         for node in population.crashed(cycle) {
             solo.set_up(node, false);
@@ -98,6 +116,9 @@ pub(super) fn watch<S: Subject>(subject: &S, experiment: &Experiment, on_cycle: 
         received += watcher.record.received;
         let mut trace = watcher.record.close(cycle);
         trace.round.error = watcher.true_average.error(subject, live(&solo).map(|(_, protocol)| protocol));
+        if let Some(detail) = &mut watcher.detail {
+            trace.detail = Detail { average: watcher.true_average.value(), ..detail.take() };
+        }
         outcome.record(&trace.round);
         outcome.over = experiment.is_over::<S>(&trace.round, || {
             let mut nodes = (0..n).zip(solo.protocols());
@@ -106,17 +127,35 @@ pub(super) fn watch<S: Subject>(subject: &S, experiment: &Experiment, on_cycle: 
         if let Some(graph) = subject.split_graph().filter(|_| solo.now().0 > watcher.record.changed_us + longest) {
             outcome.over |= is_confined::<S>(graph, |node| solo.is_up(node).then(|| subject.state(solo.protocol(node))));
         }
-        let should_continue = on_cycle(&trace);
-        if !should_continue || outcome.over || cycle >= experiment.horizon {
+        let must_stop = !on_cycle(&trace) || cycle >= experiment.horizon;
+        if finished.is_none() && (must_stop || outcome.over) {
+            watcher.record.delays.write_to(&mut outcome);
+            solo.protocols().for_each(|protocol| totals.add(subject, protocol));
+            totals.close(
+                &mut outcome,
+                experiment,
+                [received, watcher.wasted],
+                solo.mid_send().map_or(0, CrashMidSend::suppressed),
+            );
+            (finished, watcher.has_finished) = (Some(outcome), true);
+        }
+        if must_stop || finished.is_some() && cycle >= recording.until {
             break;
         }
         solo.split(experiment.is_cut(cycle + 1).then_some(n / 2));
         solo.run_observed(&mut watcher, CYCLE);
     }
-    watcher.record.delays.write_to(&mut outcome);
-    solo.protocols().for_each(|protocol| totals.add(subject, protocol));
-    totals.close(&mut outcome, experiment, [received, watcher.wasted], solo.mid_send().map_or(0, CrashMidSend::suppressed));
-    outcome
+    finished.expect("the loop ends only after the experiment has finished")
+}
+
+/// Returns each node's edge to its parent, if the subject uses a tree.
+fn tree_edges<S: Subject>(subject: &S, experiment: &Experiment, overlay: &S::Overlay) -> Vec<EdgeChange> {
+    let id = |node: u32| PeerId(u64::from(node) + 1);
+    let edge = |node: u32| {
+        let parent = subject.parent(id(node), id(experiment.origin()), &overlay.view(node))?;
+        Some(EdgeChange { at_us: 0, node, peer: parent.0 as u32 - 1, added: true })
+    };
+    (0..experiment.slots()).filter_map(edge).collect()
 }
 
 /// Returns the running nodes with their indices.
@@ -129,8 +168,12 @@ struct Watcher<'a, S> {
     subject: &'a S,
     true_average: TrueAverage,
     record: Recorder,
+    /// The detail of the current cycle, if it is recorded.
+    detail: Option<Detail>,
     /// The number of messages sent to nodes that were down.
     wasted: u64,
+    /// Whether the experiment has finished, and the run continues only for the recording.
+    has_finished: bool,
 }
 
 impl<S: Subject> Watcher<'_, S> {
@@ -147,12 +190,22 @@ impl<S: Subject> Observer<S::Protocol> for Watcher<'_, S> {
     fn delivered(&mut self, from: u32, to: u32, _: &<S::Protocol as Protocol>::Message) {
         self.record.received += 1;
         if let Some(links) = self.subject.links() {
-            links.count(from, to);
+            if !self.has_finished {
+                links.count(from, to);
+            }
+            if let Some(detail) = &mut self.detail {
+                *detail.link_messages.entry([from.min(to), from.max(to)]).or_default() += 1;
+            }
         }
     }
 
     fn turn_ended(&mut self, at: Time, node: u32, from: Option<u32>, protocol: &S::Protocol) {
         self.record.record_state(at.0, node, self.true_average.state(self.subject, protocol) as u8, from);
+        if let Some(detail) = &mut self.detail
+            && let Some(estimate) = self.subject.estimate(protocol)
+        {
+            detail.estimates.push(EstimateChange { at_us: at.0, node, value: estimate.average });
+        }
     }
 
     fn wasted(&mut self, messages: u64) {

@@ -85,6 +85,9 @@ impl Subject for SpanningTree {
     fn sends(&self, me: PeerId, peers: &dyn Peers) -> Option<u32> {
         Some(self.node(me).children(peers, me).len() as u32)
     }
+    fn parent(&self, me: PeerId, origin: PeerId, peers: &dyn Peers) -> Option<PeerId> {
+        self.node(me).parent(peers, origin)
+    }
     fn is_send(message: &Message<()>) -> bool {
         matches!(message, Message::Data(..))
     }

@@ -18,6 +18,11 @@ impl TrueAverage {
         self.0.is_some()
     }
 
+    /// Returns the average, if the item is one.
+    pub(super) fn value(self) -> Option<f64> {
+        self.0
+    }
+
     /// Returns the epidemic state of a node. A node whose estimate is outside the tolerance is susceptible.
     pub(super) fn state<S: Subject>(self, subject: &S, protocol: &S::Protocol) -> State {
         let is_inaccurate = |average: f64| {

@@ -28,7 +28,7 @@ impl Group {
         others.filter(|_| rng.chance(ppm)).collect()
     }
 
-    pub(super) fn remove(&mut self, peer: PeerId) {
+    pub(crate) fn remove(&mut self, peer: PeerId) {
         if let Err(at) = self.down.binary_search(&peer) {
             self.down.insert(at, peer);
         }

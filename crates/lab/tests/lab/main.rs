@@ -22,6 +22,7 @@ mod overlay;
 mod overload;
 mod paper;
 mod plot;
+mod recording;
 mod rounds;
 mod shrink;
 mod solo;

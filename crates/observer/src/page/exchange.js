@@ -94,37 +94,46 @@ export class ExchangeView {
     const { at, with: peer } = exchange;
     const time = Number.isFinite(exchange.at_ms) ? ` at ${clockTime(exchange.at_ms)}` : "";
     say(this.#title, `${at} with ${peer}${time}: ${highlighted.size} of ${lines.syn.length} digests differ`);
-    const parts = [[part("", lines.syn)], [part("requests", lines.wants), part("newer values", lines.ack)], [part("", lines.ack2)]];
-    this.#cards.replaceChildren(
-      ...MESSAGES.map((name, i) => this.#card(name, i === 1 ? [peer, at] : [at, peer], exchange, i, parts[i])),
-    );
-    this.#cards
-      .querySelectorAll("[data-about]")
-      .forEach((line) => line.classList.toggle("lit", highlighted.has(line.getAttribute("data-about") ?? "")));
+    this.#cards.replaceChildren(...exchangeCards(exchange));
   }
+}
 
-  /**
-   * @param {typeof MESSAGES[number]} name
-   * @param {string[]} direction
-   * @param {Exchange} exchange
-   * @param {number} i
-   * @param {(HTMLElement | null)[]} parts
-   */
-  #card(name, [from, to], exchange, i, parts) {
-    const present = parts.filter((part) => part !== null);
-    return h(
-      "article",
-      { class: "message", "data-message": name },
-      h(
-        "header",
-        {},
-        h("h3", {}, name.toUpperCase()),
-        h("span", { class: "way" }, `${from} → ${to}`),
-        h("span", { class: "bytes" }, bytes(exchange.bytes[i])),
-      ),
-      ...(present.length > 0 ? present : [h("p", { class: "soft" }, "empty")]),
-    );
+/**
+ * Returns the cards of SYN, ACK and ACK2, with the lines of the nodes that differ highlighted.
+ * @param {Exchange} exchange
+ */
+export function exchangeCards(exchange) {
+  const lines = read(exchange);
+  const highlighted = differing(lines);
+  const { at, with: peer } = exchange;
+  const parts = [[part("", lines.syn)], [part("requests", lines.wants), part("newer values", lines.ack)], [part("", lines.ack2)]];
+  const cards = MESSAGES.map((name, i) => card(name, i === 1 ? [peer, at] : [at, peer], exchange.bytes[i], parts[i]));
+  for (const line of cards.flatMap((card) => [...card.querySelectorAll("[data-about]")])) {
+    line.classList.toggle("lit", highlighted.has(line.getAttribute("data-about") ?? ""));
   }
+  return cards;
+}
+
+/**
+ * @param {typeof MESSAGES[number]} name
+ * @param {string[]} direction The sender and the receiver.
+ * @param {number} size In bytes.
+ * @param {(HTMLElement | null)[]} parts
+ */
+function card(name, [from, to], size, parts) {
+  const present = parts.filter((part) => part !== null);
+  return h(
+    "article",
+    { class: "message", "data-message": name },
+    h(
+      "header",
+      {},
+      h("h3", {}, name.toUpperCase()),
+      h("span", { class: "way" }, `${from} → ${to}`),
+      h("span", { class: "bytes" }, bytes(size)),
+    ),
+    ...(present.length > 0 ? present : [h("p", { class: "soft" }, "empty")]),
+  );
 }
 
 /** @param {string} title @param {Line[]} lines */

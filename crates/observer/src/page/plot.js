@@ -11,6 +11,7 @@ const TOP = 10;
 const BOTTOM = 22;
 
 /** @typedef {{name: string, series: Series, fill?: boolean}} Curve */
+/** @typedef {{x: number[], y: number[]}} Ticks The labelled values of both axes. By default they are evenly spaced. */
 
 export class Plot {
   #title = h("h3", {});
@@ -34,9 +35,9 @@ export class Plot {
   }
 
   /**
-   * @param {{title: string, curves: Curve[], from: number, to: number, shown: number, unit: (y: number) => string, time: (at: number) => string, most?: number}} what
+   * @param {{title: string, curves: Curve[], from: number, to: number, shown: number, unit: (y: number) => string, time: (at: number) => string, most?: number, ticks?: Ticks}} what
    */
-  draw({ title, curves, from, to, shown, unit, time, most: max }) {
+  draw({ title, curves, from, to, shown, unit, time, most: max, ticks }) {
     const width = this.element.clientWidth || 800;
     const top = max ?? roundUp(Math.max(1, ...curves.flatMap(({ series }) => series.map(([, y]) => y))));
     const x = (/** @type {number} */ at) => LEFT + ((at - from) / (to - from)) * (width - LEFT - RIGHT);
@@ -48,7 +49,7 @@ export class Plot {
       "aria-label",
       `${title}. ${curves.map(({ name, series }) => `${name}: ${unit(series.at(-1)?.[1] ?? 0)} at the end`).join(", ")}`,
     );
-    this.#axes(width, x, y, top, from, to, unit, time);
+    this.#axes(width, x, y, top, from, to, unit, time, ticks);
     this.#curves.replaceChildren(
       ...curves.flatMap(({ name, series, fill }) => {
         const points = clip(series, from, to).map(([at, value]) => `${x(at).toFixed(1)} ${y(value).toFixed(1)}`);
@@ -80,15 +81,18 @@ export class Plot {
    * @param {number} top @param {number} from @param {number} to
    * @param {(y: number) => string} unit
    * @param {(at: number) => string} time
+   * @param {Ticks} [ticks]
    */
-  #axes(width, x, y, top, from, to, unit, time) {
-    const levels = [0, top / 2, top].flatMap((value) => [
+  #axes(width, x, y, top, from, to, unit, time, ticks) {
+    const levels = (ticks?.y ?? [0, top / 2, top]).flatMap((value) => [
       s("line", { x1: LEFT, x2: width - RIGHT, y1: y(value), y2: y(value) }),
       s("text", { x: LEFT - 7, y: y(value) + 4, "text-anchor": "end" }, unit(value)),
     ]);
     const count = width > 560 ? 6 : 3;
-    const times = Array.from({ length: count }, (_, i) => from + ((to - from) * i) / (count - 1)).map((at, i) =>
-      s("text", { x: x(at), y: HEIGHT - 5, "text-anchor": i === 0 ? "start" : i === count - 1 ? "end" : "middle" }, time(at)),
+    const evenly = Array.from({ length: count }, (_, i) => from + ((to - from) * i) / (count - 1));
+    const anchor = (/** @type {number} */ at) => (at === from ? "start" : x(to) - x(at) < 1 ? "end" : "middle");
+    const times = (ticks?.x ?? evenly).map((at) =>
+      s("text", { x: x(at), y: HEIGHT - 5, "text-anchor": anchor(at) }, time(at)),
     );
     this.#grid.replaceChildren(...levels, ...times);
   }

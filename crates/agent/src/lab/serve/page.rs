@@ -6,8 +6,9 @@ use bruit_http::{Files, Path, Problem, files};
 /// Every file in `lab_page`. A test checks that the list is complete.
 const FILES: Files = files![
     "../../lab_page/":
-    "controls.js" "course.js" "curve.js" "fnv.js" "index.html" "lab.css" "load.js" "main.js" "moment.js" "pane.js" "places.js"
-    "playhead.js" "rules.js" "settings.js" "stage.js" "transport.js"
+    "chart.js" "controls.js" "fnv.js" "form.js" "glyphs.js" "graph.js" "index.html" "lab.css" "layout.js" "legend.js" "load.js"
+    "main.js" "marks.js" "pane.js" "playhead.js" "presets.js" "protocols.js" "settings.js" "snapshot.js" "stage.js" "story.js"
+    "topology.js" "trace.js" "transport.js" "views.js"
 ];
 
 pub(super) async fn index() -> Result<impl IntoResponse, Problem> {

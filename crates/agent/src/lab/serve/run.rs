@@ -1,13 +1,14 @@
 //! `/v1/lab/run`: streams a simulation as JSON lines. A slow client slows the run down, and a disconnect ends it.
 
-use super::run_query::{RunQuery, Scenario};
+use super::run_query::{RunQuery, RunRequest};
 use super::{Permits, line};
 use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
-use bruit_http::{Problem, Query};
-use bruit_lab::experiment::Runnable;
+use bruit_http::{Problem, Query, body_bytes};
+use bruit_lab::experiment::timed::CycleTrace;
+use bruit_lab::experiment::{Runnable, Scenario};
 use futures_util::stream;
 use std::convert::Infallible;
 use tokio::sync::mpsc;
@@ -16,14 +17,18 @@ use tokio::task::spawn_blocking;
 /// The maximum number of cycles buffered for the client. With 100,000 nodes, each takes a few megabytes.
 const MAX_BUFFERED_CYCLES: usize = 2;
 
-pub(super) async fn run(State(permits): State<Permits>, Query(query): Query<RunQuery>) -> Result<impl IntoResponse, Problem> {
-    let scenario = query.read()?;
+pub(super) async fn run(
+    State(permits): State<Permits>,
+    Query(query): Query<RunQuery>,
+    body: bruit_http::Body,
+) -> Result<impl IntoResponse, Problem> {
+    let request = query.read(body_bytes(&body)?)?;
     let broken = || Problem::new(StatusCode::SERVICE_UNAVAILABLE, "stopped", "the run ended unexpectedly");
     let permit = permits.acquire_owned().await.map_err(|_| broken())?;
     let (lines, mut receiver) = mpsc::channel(MAX_BUFFERED_CYCLES);
     spawn_blocking(move || {
         let _permit = permit;
-        simulate(&scenario, &lines);
+        simulate(&request, &lines);
     });
     let head = receiver.recv().await.ok_or_else(broken)?.map_err(Problem::bad_request)?;
     let rest = stream::unfold((Some(head), receiver), |(head, mut receiver)| async {
@@ -37,23 +42,24 @@ pub(super) async fn run(State(permits): State<Permits>, Query(query): Query<RunQ
     Ok(([(header::CONTENT_TYPE, "application/x-ndjson"), (header::CACHE_CONTROL, "no-store")], Body::from_stream(rest)))
 }
 
-/// Runs the scenario and sends its lines until the receiver is dropped. Sends one error instead if the setup is invalid.
-fn simulate(scenario: &Scenario, lines: &mpsc::Sender<Result<String, String>>) {
-    let Scenario { setup, experiment, .. } = scenario;
-    let subject = match Runnable::new(setup, experiment) {
-        Ok(subject) => subject,
-        Err(error) => {
-            let _ = lines.blocking_send(Err(error));
-            return;
-        }
+/// Runs the request and sends its lines until the receiver is dropped. Sends one error instead if the setup is invalid.
+fn simulate(request: &RunRequest, lines: &mpsc::Sender<Result<String, String>>) {
+    if let Err(error) = try_simulate(request, |line| lines.blocking_send(Ok(line)).is_ok()) {
+        let _ = lines.blocking_send(Err(error));
+    }
+}
+
+/// Runs a scenario or an experiment, until it ends or `send` returns `false`.
+fn try_simulate(request: &RunRequest, send: impl Fn(String) -> bool) -> Result<(), String> {
+    let RunRequest { setup, experiment, recording } = request;
+    let scenario = Scenario::new(setup, experiment)?;
+    let command = if scenario.is_some() { String::new() } else { experiment.command(setup) };
+    let mut on_cycle =
+        |trace: &CycleTrace| (trace.round.cycle > 0 || send(line::head(setup, experiment, &command))) && send(line::cycle(trace));
+    let outcome = match scenario {
+        Some(scenario) => scenario.run(experiment, &mut on_cycle),
+        None => Runnable::new(setup, experiment)?.record(experiment, *recording, on_cycle).0,
     };
-    let mut is_connected = true;
-    let mut send = |line| {
-        is_connected = is_connected && lines.blocking_send(line).is_ok();
-        is_connected
-    };
-    let outcome = subject.run_timed(experiment, |course| {
-        (course.round.cycle > 0 || send(Ok(line::head(scenario)))) && send(Ok(line::cycle(course)))
-    });
-    send(Ok(line::end(&outcome)));
+    send(line::end(&outcome));
+    Ok(())
 }

@@ -1,8 +1,11 @@
 //! The query parameters of a run, which have the same names as the options of `bruit lab run`.
 
+use super::topology;
 use crate::cli::{Ppm, percent};
 use bruit_http::Problem;
+use bruit_lab::experiment::detail::{MAX_DETAILED_NODES, Recording};
 use bruit_lab::experiment::{Churn, Experiment, Latency, Setup};
+use bruit_lab::topology::Topology;
 use serde::Deserialize;
 use std::fmt::Display;
 use std::ops::RangeInclusive;
@@ -20,6 +23,7 @@ const MAX_PACKETS: u64 = 2_000_000;
 #[serde(deny_unknown_fields, default)]
 pub(super) struct RunQuery {
     setup: Option<String>,
+    topology: Option<String>,
     nodes: Option<String>,
     seed: Option<String>,
     loss: Option<String>,
@@ -28,28 +32,39 @@ pub(super) struct RunQuery {
     churn: Option<String>,
     cut: Option<String>,
     horizon: Option<String>,
+    /// The cycle up to which a finished run continues. It has no command-line option.
+    until: Option<String>,
 }
 
 /// A validated run.
 #[derive(Debug)]
-pub(super) struct Scenario {
+pub(super) struct RunRequest {
     pub(super) setup: Setup,
     pub(super) experiment: Experiment,
+    pub(super) recording: Recording,
 }
 
 impl RunQuery {
-    /// Parses and validates the parameters.
+    /// Parses and validates the parameters. `body` is the edge list, if they select one.
     ///
     /// # Errors
     /// Returns a problem that names the malformed or out-of-range parameter. The protocol's own settings are validated later,
     /// when the run starts.
-    pub(super) fn read(&self) -> Result<Scenario, Problem> {
-        let setup: Setup = read("setup", &self.setup)?.unwrap_or_else(|| Setup::new("rumor"));
+    pub(super) fn read(&self, body: &[u8]) -> Result<RunRequest, Problem> {
+        let setup = self.read_setup(body)?;
+        let topology = setup.topology().map_err(|why| invalid("setup", why))?;
+        let nodes = match topology.as_ref().and_then(Topology::edge_list) {
+            Some(list) => list.graph().nodes(),
+            None => within("nodes", read("nodes", &self.nodes)?.unwrap_or(1000), NODES)?,
+        };
+        if topology.is_some() && nodes > MAX_DETAILED_NODES {
+            return Err(invalid("nodes", format!("must be at most {MAX_DETAILED_NODES} with a topology")));
+        }
         let loss = self.loss.as_deref().map_or(Ok(Ppm(0)), percent).map_err(|why| invalid("loss", why))?;
         let latency: Latency = read("latency", &self.latency)?.unwrap_or_default();
         let Churn(churn_ppm) = read("churn", &self.churn)?.unwrap_or(Churn(0));
         let experiment = Experiment {
-            nodes: within("nodes", read("nodes", &self.nodes)?.unwrap_or(1000), NODES)?,
+            nodes,
             seed: read("seed", &self.seed)?.unwrap_or(1),
             loss_ppm: loss.0,
             crash: read("crash", &self.crash)?,
@@ -66,7 +81,21 @@ impl RunQuery {
                 ));
             }
         }
-        Ok(Scenario { setup, experiment })
+        let until = within("until", read("until", &self.until)?.unwrap_or(0), 0..=*HORIZON.end())?;
+        Ok(RunRequest { setup, experiment, recording: Recording { detail: true, until } })
+    }
+
+    /// Parses the setup, and adds the topology to it.
+    fn read_setup(&self, body: &[u8]) -> Result<Setup, Problem> {
+        let mut setup: Setup = read("setup", &self.setup)?.unwrap_or_else(|| Setup::new("rumor"));
+        let Some(name) = &self.topology else { return Ok(setup) };
+        if setup.topology_argument().is_some() {
+            return Err(invalid("topology", "the setup already has one"));
+        }
+        if let Some(topology) = topology::parse(name, body).map_err(|why| invalid("topology", why))? {
+            setup.set_topology(topology);
+        }
+        Ok(setup)
     }
 }
 
@@ -87,9 +116,9 @@ fn within<T: PartialOrd + Display>(setting: &str, value: T, bounds: RangeInclusi
 mod tests {
     use super::*;
 
-    fn parse_query(query: &str) -> Result<Scenario, String> {
+    fn parse_query(query: &str) -> Result<RunRequest, String> {
         let parsed: RunQuery = serde_urlencoded(query)?;
-        parsed.read().map_err(|problem| problem.detail().to_owned())
+        parsed.read(&[]).map_err(|problem| problem.detail().to_owned())
     }
 
     /// Deserializes a query string as the server does.
@@ -102,7 +131,7 @@ mod tests {
     fn query_maps_to_the_equivalent_command() {
         let text =
             "setup=rumor:exchange=push-pull,k=2&nodes=500&seed=9&loss=5%25&latency=20ms..80ms&crash=20%25@5&churn=1%25&cut=3..8";
-        let Scenario { setup, experiment, .. } = parse_query(text).expect("a valid query");
+        let RunRequest { setup, experiment, .. } = parse_query(text).expect("a valid query");
         assert_eq!(
             experiment.command(&setup),
             "bruit lab run push-pull:k=2 --nodes 500 --loss 5% --crash 20%@5 --churn 1% --cut 3..8 \
@@ -123,6 +152,12 @@ mod tests {
             ("setup=rumor:k", "setup: invalid setting \"k\": expected key=value"),
             ("setup=rumor:contacts=64&nodes=100000", "contacts: must be at most 20 with this many nodes"),
             ("horizon=0", "horizon: must be from 1 to 1000"),
+            ("topology=edges.txt", "topology: expected complete, ring, grid, small-world, scale-free or file"),
+            ("setup=rumor:topology=edges.txt", "setup: unknown topology"),
+            ("topology=file", "topology: the edge list is empty"),
+            ("topology=ring&setup=rumor:topology=grid", "topology: the setup already has one"),
+            ("topology=ring&nodes=2001", "nodes: must be at most 2000 with a topology"),
+            ("until=1001", "until: must be from 0 to 1000"),
             ("node=3", "Failed to deserialize query string: node: unknown field `node`"),
         ] {
             let message = parse_query(query).expect_err("an invalid query");

@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { after, afterEach, before, test } from "node:test";
 import { jsonLines, lab } from "./bruit.mjs";
 import { FOLDER, open, PHONE, assertNoErrors, SCREEN, shot, until, violations } from "./browser.mjs";
+import { press, waitForRuns } from "./lab_helpers.mjs";
 
 let running, browser;
 before(async () => {
@@ -51,30 +52,11 @@ const SMALL = { width: 700, height: 420 };
 /** Number of steps back from the end, enough to cross several key frames. */
 const BACK = 10;
 
-const nextFrame = (page) =>
-  page.evaluate(() => new Promise((shown) => requestAnimationFrame(() => requestAnimationFrame(shown))));
-
 /** Opens a page paused at cycle 0 and waits until its runs have been computed. */
 async function ready(settings, panes = 1) {
   const page = await browser.visit(address({ ...settings, at: "0" }), { viewport: SMALL });
   await waitForRuns(page, panes);
   return page;
-}
-
-async function waitForRuns(page, panes = 1) {
-  // Until the next frame, a pane still shows the outcome of the run that was just replaced.
-  await nextFrame(page);
-  const ended = page.locator(".outcome", { hasText: /finished after|stopped after/ });
-  await until(
-    async () => (await ended.count()) === panes,
-    () => page.locator("#banner").textContent(),
-  );
-}
-
-/** Presses a key and waits until a frame shows the result. */
-async function press(page, key) {
-  await page.keyboard.press(key);
-  await nextFrame(page);
 }
 
 for (const [name, settings] of CASES) {
@@ -170,6 +152,23 @@ test("a root crash, churn and background anti-entropy can be selected", async ()
   assertNoErrors(page);
 });
 
+test("anti-entropy keeps running after it has converged, and a scenario gets settings that suit it", async () => {
+  const page = await ready({ setup: "rumor", nodes: "100", crash: "10%@3" });
+  await page.selectOption("#setup-protocol", "antientropy");
+  await waitForRuns(page);
+  assert.match(await page.locator(".outcome").textContent(), /converged after \d cycles/);
+  assert.equal(await page.locator("#transport input").getAttribute("max"), "30000000");
+  await page.selectOption("#setup-protocol", "swim-crash");
+  await waitForRuns(page);
+  assert.match(await page.locator(".outcome").textContent(), /^15 nodes list it as dead/);
+  assertNoErrors(page);
+});
+
+test("an unknown preset is reported as text", async () => {
+  const page = await ready({ preset: "<b>x</b>", nodes: "1000" });
+  assert.equal(await page.locator("#banner").textContent(), 'unknown preset "<b>x</b>": choose one from the list');
+});
+
 test("an invalid setting is reported, and no run is shown", async () => {
   const page = await browser.visit(address({ setup: "rumor:k=0" }));
   await until(async () => /k must be from 1 to 1000/.test(await page.locator("#banner").textContent()), "the banner");
@@ -206,9 +205,8 @@ for (const colorScheme of ["light", "dark"]) {
 }
 
 test("the README screenshot is captured", async () => {
-  const settings = { setup: "rumor:exchange=push,k=3", beside: "rumor:exchange=push-pull,k=3", nodes: "100", crash: "10%@6" };
-  const page = await browser.visit(address({ ...settings, at: "10.05" }));
-  await waitForRuns(page, 2);
+  const page = await browser.visit(address({ preset: "push-pull", at: "8.05" }), { viewport: { width: 1500, height: 900 } });
+  await waitForRuns(page, 3);
   await shot(page, "lab");
   if (process.env.UPDATE_PAGE) copyFileSync(join(FOLDER, "lab.png"), join(process.env.PICTURES, "lab-page.png"));
 });

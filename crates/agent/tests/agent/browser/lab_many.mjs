@@ -20,8 +20,8 @@ after(async () => {
 test(`${NODES} nodes are played to the end`, async () => {
   const settings = new URLSearchParams({ setup: "rumor:exchange=push-pull,k=3", nodes: String(NODES), speed: "2" });
   const page = await browser.visit(`${running.page}/?${settings}`);
-  const known = () => page.locator(".pane .facts").textContent();
-  await until(async () => /S 0 .* I 0 /.test(await known()), known);
+  const counts = () => page.locator(".pane .facts").textContent();
+  await until(async () => /susceptible: 0infective: 0/.test(await counts()), counts);
   console.log(cost(await frames(page)));
   await shot(page, "lab-ten-thousand");
   assertNoErrors(page);
