@@ -195,7 +195,7 @@ impl Scenario {
 fn guarantees_hold_under_faults() {
     let chosen = option_env!("QUERY_SEEDS").map(|text| {
         let number = |text: &str| text.parse::<u64>().expect("QUERY_SEEDS is a number or a range");
-        text.split_once("..").map_or_else(|| number(&text)..number(&text) + 1, |(from, to)| number(from)..number(to))
+        text.split_once("..").map_or_else(|| number(text)..number(text) + 1, |(from, to)| number(from)..number(to))
     });
     let mut outcomes = BTreeSet::new();
     for seed in chosen.clone().unwrap_or(0..SEEDS) {
