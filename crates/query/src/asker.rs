@@ -124,6 +124,19 @@ impl Asker {
         self.advance(cx, counters);
     }
 
+    pub(crate) fn on_cancel_sent(
+        &mut self,
+        cx: &mut Context<'_, Queries>,
+        counters: &mut Counters,
+        id: TurnId,
+        delivery: Delivery,
+    ) {
+        let now = cx.now;
+        self.in_flight -= 1;
+        self.update(cx, counters, id, |turn| turn.on_cancel_sent(now, delivery));
+        self.advance(cx, counters);
+    }
+
     /// Returns whether the answer was awaited.
     pub(crate) fn on_answer(
         &mut self,
@@ -213,7 +226,7 @@ impl Asker {
         }
     }
 
-    /// Sends queued requests while there are free slots, and sets the timer.
+    /// Sends queued requests and cancellations while there are free slots, and sets the timer.
     fn advance(&mut self, cx: &mut Context<'_, Queries>, counters: &mut Counters) {
         while self.in_flight < MAX_IN_FLIGHT
             && let Some((member, ltime)) = self.queue.pop_front()
@@ -225,12 +238,18 @@ impl Asker {
                 self.schedule.set((member, ltime), cx.now);
                 continue;
             }
-            let (query, earlier_attempts, round_trip_ms) = (&self.queries[&ltime].query, turn.attempts, turn.round_trip_ms);
-            let ((session, deadline), due) = turn.send();
-            let request =
-                Request { id, from: self.name.clone(), name: query.name.clone(), payload: query.payload.clone(), deadline };
-            let (transfer, message) = (Transfer::Request(member, ltime), Direct::Request { session, round_trip_ms, request });
-            cx.notify(Event::Send(Outgoing::new(transfer, member, &message, earlier_attempts, round_trip_ms)));
+            let (transfer, message, earlier_attempts, due) = if turn.is_cancelled {
+                let (earlier_attempts, deadline, due) = turn.send_cancel();
+                (Transfer::Cancel(member, ltime), Direct::Cancel { id, deadline }, earlier_attempts, due)
+            } else {
+                let (query, earlier_attempts) = (&self.queries[&ltime].query, turn.attempts);
+                let ((session, deadline), due) = turn.send();
+                let request =
+                    Request { id, from: self.name.clone(), name: query.name.clone(), payload: query.payload.clone(), deadline };
+                let message = Direct::Request { session, round_trip_ms: turn.round_trip_ms, request };
+                (Transfer::Request(member, ltime), message, earlier_attempts, due)
+            };
+            cx.notify(Event::Send(Outgoing::new(transfer, member, &message, earlier_attempts, turn.round_trip_ms)));
             counters.retries += u64::from(earlier_attempts > 0);
             self.schedule.set((member, ltime), due);
             self.in_flight += 1;

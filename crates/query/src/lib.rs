@@ -85,6 +85,8 @@ pub enum Event {
     Send(Outgoing),
     /// Run this query, and report the result to [`Queries::answer`].
     Request(Request),
+    /// The asker has cancelled this unanswered request. Refuse it unless it has started.
+    Cancel(QueryId),
     /// A member's outcome for a query of this node.
     Reply(QueryId, Reply),
     /// All members of a query of this node have an outcome.
@@ -117,6 +119,8 @@ pub struct Counters {
     pub expired: u64,
     /// The requests that were refused because too many others were unanswered or remembered.
     pub overloaded: u64,
+    /// The accepted requests that were cancelled before this node had answered them.
+    pub cancelled: u64,
     /// The requests and answers that this node has sent again.
     pub retries: u64,
     /// The answers of this node that the asking node did not accept in time.
@@ -162,7 +166,8 @@ impl Queries {
         Ok(Started { id, addressed, down })
     }
 
-    /// Skips the members to which a query of this node has not been sent. The others still get their outcomes.
+    /// Skips the members to which a query of this node has not been sent, and asks the others not to start it. They still get
+    /// their outcomes.
     pub fn cancel(&mut self, cx: &mut Context<'_, Self>, id: QueryId) {
         self.asker.cancel(cx, &mut self.counters, id);
     }
@@ -190,6 +195,10 @@ impl Queries {
             Some(Direct::Request { request, round_trip_ms, .. }) if request.id.asker == from => {
                 return self.responder.on_request(cx, &mut self.counters, request, round_trip_ms);
             }
+            Some(Direct::Cancel { id, deadline }) if id.asker == from => {
+                self.responder.on_cancel(cx, &mut self.counters, id, deadline);
+                return true;
+            }
             Some(Direct::Answer { id, outcome }) => return self.asker.on_answer(cx, &mut self.counters, from, id, outcome),
             _ => self.counters.malformed += 1,
         }
@@ -200,6 +209,7 @@ impl Queries {
     pub fn on_sent(&mut self, cx: &mut Context<'_, Self>, transfer: Transfer, delivery: Delivery) {
         match transfer {
             Transfer::Request(member, ltime) => self.asker.on_sent(cx, &mut self.counters, (member, ltime), delivery),
+            Transfer::Cancel(member, ltime) => self.asker.on_cancel_sent(cx, &mut self.counters, (member, ltime), delivery),
             Transfer::Answer(id) => self.responder.on_sent(cx, &mut self.counters, id, delivery),
         }
     }

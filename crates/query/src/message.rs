@@ -10,6 +10,7 @@ const REQUEST: u8 = 1;
 const ANSWER: u8 = 2;
 const NO_HANDLER: u8 = 3;
 const BUSY: u8 = 4;
+const CANCEL: u8 = 5;
 
 const HAS_EXIT_CODE: u8 = 1;
 const HAS_ERROR: u8 = 2;
@@ -120,6 +121,13 @@ pub enum Direct {
         /// The request.
         request: Request,
     },
+    /// Asks a member not to start a query that it may have received.
+    Cancel {
+        /// The id of the query.
+        id: QueryId,
+        /// The monotonic deadline of the request, until which a delayed copy of it may arrive.
+        deadline: Time,
+    },
     /// A member's answer.
     Answer {
         /// The id of the query.
@@ -142,6 +150,11 @@ impl Wire for Direct {
                 put_bytes(out, request.from.as_bytes());
                 put_bytes(out, request.name.as_bytes());
                 put_bytes(out, &request.payload);
+            }
+            Direct::Cancel { id, deadline } => {
+                out.push(CANCEL);
+                id.encode(out);
+                put_varint(out, deadline.0);
             }
             Direct::Answer { id, outcome } => {
                 out.push(match outcome {
@@ -167,6 +180,7 @@ impl Wire for Direct {
                     request: decode_request(id, input)?,
                 });
             }
+            CANCEL => return Ok(Direct::Cancel { id, deadline: Time(input.varint()?) }),
             ANSWER => decode_answer(input)?.into(),
             NO_HANDLER => Outcome::NoHandler,
             BUSY => Outcome::Busy,

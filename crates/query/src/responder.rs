@@ -75,6 +75,17 @@ impl Responder {
         false
     }
 
+    pub(crate) fn on_cancel(&mut self, cx: &mut Context<'_, Queries>, counters: &mut Counters, id: QueryId, deadline: Time) {
+        if self.pending.get(&id).is_some_and(|pending| pending.answer.is_none()) {
+            counters.cancelled += 1;
+            cx.notify(Event::Cancel(id));
+        }
+        // If the request is still on its way, it will be taken for a duplicate.
+        if deadline <= cx.now + MAX_TIMEOUT && self.remembered.len() < MAX_REMEMBERED {
+            self.remembered.insert((deadline, id));
+        }
+    }
+
     pub(crate) fn answer(&mut self, cx: &mut Context<'_, Queries>, counters: &mut Counters, id: QueryId, outcome: Outcome) {
         if let Some(pending) = self.pending.get_mut(&id).filter(|pending| pending.answer.is_none()) {
             pending.answer = Some(Direct::Answer { id, outcome });

@@ -48,6 +48,8 @@ impl Outgoing {
 pub enum Transfer {
     /// The request to a member, for this node's query with this [`ltime`](QueryId::ltime).
     Request(PeerId, u64),
+    /// The cancellation of that request.
+    Cancel(PeerId, u64),
     /// This node's answer to a query.
     Answer(QueryId),
 }

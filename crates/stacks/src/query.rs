@@ -10,6 +10,8 @@ pub trait Listener: Send {
     /// Handles a query for this node. Returns the outcome, or `None` to report it later with
     /// [`Beside::answer_query`](crate::Beside::answer_query).
     fn on_request(&mut self, request: Request) -> Option<Outcome>;
+    /// Called when the asker cancels a query that has not been answered. It should be refused unless it has started.
+    fn on_cancel(&mut self, _id: QueryId) {}
     /// Handles a member's outcome for a query of this node.
     fn on_reply(&mut self, id: QueryId, reply: Reply);
     /// Called after the last reply to a query of this node.

@@ -38,7 +38,7 @@ pub(super) async fn run(command: &QueryCommand, agent: Option<&str>, format: For
     // Dropping `query` closes its connection, which cancels the query.
     let outcome = tokio::select! {
         outcome = query => outcome,
-        _ = interrupt.recv() => Err(Failure::new(INTERRUPTED, "interrupted; no further members will start the query")),
+        _ = interrupt.recv() => Err(Failure::new(INTERRUPTED, "interrupted; cancelling the query on the members that have not started it")),
     };
     let Some(Report { pending, printer, .. }) = report else {
         return outcome.map_err(|failure| match failure.code {

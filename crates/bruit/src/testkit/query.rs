@@ -105,7 +105,8 @@ impl SimNode<'_> {
     /// # Errors
     /// Returns [`Stopped`] if the node was killed.
     pub fn answer_query(&mut self, id: QueryId, answer: Answer) -> Result<(), Stopped> {
-        self.command(|full, cx| full.answer_query(cx, id, answer.into()))
+        let router = self.query_router();
+        self.command(|full, cx| router.answer(full, cx, id, answer.into()))
     }
 
     fn query_router(&self) -> Arc<Router> {

@@ -16,9 +16,9 @@ const MAX_REFUSALS: u32 = 3;
 pub(super) enum Stage {
     /// Waits for a [`Hello`]. Every attempt starts here.
     Probing,
-    /// Waits for a slot to send the request.
+    /// Waits for a slot to send the request, or its cancellation.
     Queued,
-    /// The request is in flight.
+    /// That message is in flight.
     Sending,
     /// Waits for the answer, and sends nothing more.
     Waiting,
@@ -52,7 +52,9 @@ pub(super) struct Turn {
     probes: u32,
     first_probe: Time,
     refusals: u32,
-    is_cancelled: bool,
+    pub(super) is_cancelled: bool,
+    /// The number of attempts to pass on the cancellation, for as long as the member still has to receive it.
+    cancel_attempts: Option<u32>,
 }
 
 impl Turn {
@@ -70,6 +72,7 @@ impl Turn {
             first_probe: now,
             refusals: 0,
             is_cancelled: false,
+            cancel_attempts: None,
         }
     }
 
@@ -82,6 +85,7 @@ impl Turn {
             return Step::Finish(Outcome::Silent);
         }
         if self.deadline.remaining(now, wall).is_zero() || (!is_live && !self.may_have_run()) {
+            self.cancel_attempts = None;
             return self.stop_sending(Outcome::Silent);
         }
         let due = self.deadline.monotonic.min(now + PROBE_DELAY.delay(self.probes));
@@ -125,8 +129,28 @@ impl Turn {
         Step::Wait(self.deadline.monotonic.min(now + retry_delay(self.attempts)))
     }
 
+    /// Starts an attempt to pass on the cancellation. Returns the number of earlier ones, the deadline on the member's clock, and
+    /// when the turn is next due.
+    pub(super) fn send_cancel(&mut self) -> (u32, Time, Time) {
+        self.stage = Stage::Sending;
+        let earlier = self.cancel_attempts.unwrap_or_default();
+        self.cancel_attempts = Some(earlier + 1);
+        let (_, deadline) = self.target.expect("a query that may have run has a target");
+        (earlier, deadline.monotonic, self.deadline.monotonic + ANSWER_GRACE)
+    }
+
+    pub(super) fn on_cancel_sent(&mut self, now: Time, delivery: Delivery) -> Step {
+        let Some(attempts) = self.cancel_attempts.take().filter(|_| delivery == Delivery::Unknown) else {
+            return self.stop_sending(Outcome::Skipped);
+        };
+        (self.stage, self.cancel_attempts) = (Stage::Probing, Some(attempts));
+        Step::Wait(self.deadline.monotonic.min(now + retry_delay(attempts)))
+    }
+
     pub(super) fn cancel(&mut self) -> Step {
-        self.is_cancelled = true;
+        if !std::mem::replace(&mut self.is_cancelled, true) {
+            self.cancel_attempts = Some(0);
+        }
         match self.stage {
             Stage::Sending => Step::Wait(self.deadline.monotonic + ANSWER_GRACE),
             _ => self.stop_sending(Outcome::Skipped),
@@ -138,6 +162,10 @@ impl Turn {
     pub(super) fn stop_sending(&mut self, outcome: Outcome) -> Step {
         if !self.may_have_run() {
             return Step::Finish(outcome);
+        }
+        if self.cancel_attempts.is_some() {
+            self.stage = Stage::Queued;
+            return Step::Queue(self.deadline.monotonic);
         }
         self.stage = Stage::Waiting;
         Step::Wait(self.deadline.monotonic + ANSWER_GRACE)

@@ -46,10 +46,11 @@ fn direct_messages(size: usize) -> Vec<Direct> {
     let bytes = request(u64::MAX, SESSION, deadline, (&text, &text, &vec![0; size.min(MAX_PAYLOAD)]));
     let first = Direct::decode(&mut Reader::new(&bytes)).unwrap();
     let Direct::Request { request, .. } = &first else { panic!("{first:?}") };
+    let cancel = Direct::Cancel { id: request.id, deadline: request.deadline.monotonic };
     let (id, mut failed) = (request.id, Answer::failed(-1, vec![0; size]));
     failed.error = Some("x".repeat(size));
     let outcomes = [Answer::ok("out").into(), failed.into(), Answer::error("why").into(), Outcome::NoHandler, Outcome::Busy];
-    outcomes.into_iter().map(|outcome| Direct::Answer { id, outcome }).chain([first]).collect()
+    outcomes.into_iter().map(|outcome| Direct::Answer { id, outcome }).chain([cancel, first]).collect()
 }
 
 #[test]

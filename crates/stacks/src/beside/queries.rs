@@ -44,7 +44,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
         self.call_queries(cx, |queries, cx| queries.ask(cx, query, live, failed))
     }
 
-    /// Skips the members to which a query of this node has not been sent.
+    /// Skips the members to which a query of this node has not been sent, and asks the others not to start it.
     pub fn cancel_query(&mut self, cx: &mut Context<'_, Self>, id: QueryId) {
         self.call_queries(cx, |queries, cx| queries.cancel(cx, id));
         self.drain(cx);
@@ -108,6 +108,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
                     self.call_queries(cx, |queries, cx| queries.answer(cx, id, outcome));
                 }
             }
+            Event::Cancel(id) => listener.on_cancel(id),
             Event::Reply(id, reply) => listener.on_reply(id, reply),
             Event::Finished(id) => listener.on_finished(id),
         }

@@ -103,6 +103,21 @@ fn handler_that_is_stopped_at_the_deadline_is_reported_as_failed() {
 }
 
 #[test]
+fn cancellation_reaches_a_member_after_a_partition_has_healed() {
+    let mut cluster = Cluster::new(3, 1, &[]);
+    let id = cluster.ask(0, Query::new("slow").timeout(300 * SECOND)).id;
+    cluster.run(SECOND);
+    cluster.world.partition(&[1]);
+    cluster.world.command(0, |full, cx| full.cancel_query(cx, id));
+    let cancelled = |cluster: &Cluster| [0, 1, 2].map(|i| cluster.world.protocol(i).query_counters().cancelled);
+    cluster.run(30 * SECOND);
+    assert_eq!(cancelled(&cluster), [1, 0, 1]);
+    cluster.world.heal();
+    cluster.run(120 * SECOND);
+    assert_eq!(cancelled(&cluster), [1, 1, 1]);
+}
+
+#[test]
 fn answer_to_an_asker_that_has_restarted_is_dropped() {
     let mut cluster = Cluster::new(2, 1, &[]);
     let id = cluster.ask(0, Query::new("slow").member("node-001").timeout(300 * SECOND)).id;

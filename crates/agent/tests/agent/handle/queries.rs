@@ -1,6 +1,7 @@
 //! Handlers of queries.
 
 use super::{Process, has_exited, read, send};
+use crate::http::get;
 use crate::machine::{Machine, text};
 use crate::wait;
 use serde_json::{Value, json};
@@ -78,4 +79,22 @@ fn handler_registers_with_a_restarted_agent_and_answers_when_it_is_stopped() {
     let result = ask(&machine, "q", "echo begun; kill $PPID; sleep 600", "2m");
     assert_eq!((&result["error"], &result["output"]), (&json!("the command was cancelled"), &json!("begun\n")));
     assert_eq!(handler.exit_code(), Some(0));
+}
+
+#[test]
+fn interrupting_a_query_cancels_it_in_the_queue_of_its_handler() {
+    let machine = Machine::new();
+    let _a = machine.start("a", &[]);
+    let handler = Process::handle(&machine, &["query,user"], &EVALUATE);
+    machine.bruit(&["event", "block", "until [ -e go ]; do sleep 0.1; done"]);
+    handler.wait_for_file(&machine.path("runs"), "block");
+    let has_metric = |line: &str| get(&machine, "/metrics").1.contains(line);
+    let mut query = Process::spawn(&machine, "query", &mut machine.command(&["query", "queued", "--timeout", "1h"]));
+    wait::until("the query is queued", || has_metric("bruit_queries_pending 1"));
+    query.signal("-INT");
+    assert_eq!(query.exit_code(), Some(130));
+    wait::until("the query is cancelled", || has_metric("bruit_queries_received_total{result=\"cancelled\"} 1"));
+    fs::write(machine.path("go"), "").unwrap();
+    handler.wait_for_log("query:queued: not run");
+    assert_eq!(read(&machine.path("runs")), "block\n");
 }

@@ -43,7 +43,7 @@ impl Handler {
 
     /// Waits for the next query. Returns `None` once the node has stopped.
     ///
-    /// A query whose deadline passed while it was queued is [refused](IncomingQuery::refuse) instead of returned.
+    /// A query that expired or was cancelled while it was queued is [refused](IncomingQuery::refuse) instead of returned.
     ///
     /// # Cancel safety
     /// This method is cancel safe: nothing is lost.
@@ -52,7 +52,7 @@ impl Handler {
     }
 
     fn incoming(&self, request: Request) -> IncomingQuery {
-        IncomingQuery { request, epoch: self.epoch, commands: Some(self.commands.clone()) }
+        IncomingQuery { request, epoch: self.epoch, router: Arc::clone(&self.router), commands: Some(self.commands.clone()) }
     }
 }
 
@@ -62,7 +62,7 @@ impl Stream for Handler {
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<IncomingQuery>> {
         while let Some(request) = ready!(self.requests.poll_recv(cx)) {
             let query = self.incoming(request);
-            if !query.remaining().is_zero() {
+            if !query.remaining().is_zero() && !query.is_cancelled() {
                 return Poll::Ready(Some(query));
             }
             query.refuse();
@@ -91,6 +91,7 @@ impl fmt::Debug for Handler {
 pub struct IncomingQuery {
     request: Request,
     epoch: Instant,
+    router: Arc<Router>,
     /// `None` once the query is answered.
     commands: Option<CommandSender<Full>>,
 }
@@ -133,6 +134,11 @@ impl IncomingQuery {
         self.request.deadline.remaining(Time::ZERO + self.epoch.elapsed(), Wall(wall))
     }
 
+    /// Returns whether the asking node has cancelled the query. [Refuse](IncomingQuery::refuse) it then, unless it has started.
+    pub fn is_cancelled(&self) -> bool {
+        self.router.is_cancelled(self.id())
+    }
+
     /// Sends the answer in the background, and retries until the asking node has it or has stopped waiting. Output beyond
     /// [`MAX_PAYLOAD`](super::MAX_PAYLOAD) is cut, and the answer is marked as truncated.
     pub fn answer(mut self, answer: Answer) {
@@ -146,8 +152,8 @@ impl IncomingQuery {
 
     fn finish(&mut self, outcome: Outcome) {
         if let Some(commands) = self.commands.take() {
-            let id = self.id();
-            run_detached(&commands, move |full, cx| full.answer_query(cx, id, outcome));
+            let (id, router) = (self.id(), Arc::clone(&self.router));
+            run_detached(&commands, move |full, cx| router.answer(full, cx, id, outcome));
         }
     }
 }

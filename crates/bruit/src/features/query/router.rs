@@ -6,7 +6,7 @@ use crate::types::error::Stopped;
 use bruit_proto::Context;
 use bruit_stacks::Full;
 use bruit_stacks::query::{Listener, Request, check_name};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::mpsc;
@@ -28,6 +28,8 @@ struct Routes {
     last_handler: HandlerId,
     handlers: BTreeMap<HandlerId, (Vec<String>, Deliver)>,
     callers: BTreeMap<QueryId, mpsc::Sender<Reply>>,
+    /// The unanswered queries that their askers have cancelled.
+    cancelled: BTreeSet<QueryId>,
 }
 
 impl Router {
@@ -57,6 +59,17 @@ impl Router {
         if let Some(routes) = &mut *self.routes() {
             routes.handlers.remove(&handler);
         }
+    }
+
+    pub(super) fn is_cancelled(&self, id: QueryId) -> bool {
+        self.routes().as_ref().is_some_and(|routes| routes.cancelled.contains(&id))
+    }
+
+    pub(crate) fn answer(&self, full: &mut Full, cx: &mut Context<'_, Full>, id: QueryId, outcome: Outcome) {
+        if let Some(routes) = &mut *self.routes() {
+            routes.cancelled.remove(&id);
+        }
+        full.answer_query(cx, id, outcome);
     }
 
     /// Starts a query. The channel has room for all of its replies, so a slow caller loses none.
@@ -93,6 +106,12 @@ impl Listener for StackListener {
         match matching.min_by_key(|(names, _)| names.is_empty()) {
             Some((_, deliver)) => deliver(request),
             None => Some(Outcome::NoHandler),
+        }
+    }
+
+    fn on_cancel(&mut self, id: QueryId) {
+        if let Some(routes) = &mut *self.0.routes() {
+            routes.cancelled.insert(id);
         }
     }
 

@@ -12,6 +12,7 @@ pub(super) async fn write(page: &mut Exposition, agent: &Agent) -> Result<(), Pr
     page.family("query_results_total", "counter", "Results of this node's queries, one for each addressed member.", outcomes);
     let requests = [
         ("accepted", c.received),
+        ("cancelled", c.cancelled),
         ("duplicate", c.duplicates),
         ("expired", c.expired),
         ("overloaded", c.overloaded),

@@ -19,7 +19,7 @@ const MAX_PER_HANDLER: usize = 256;
 const MAX_PENDING: usize = 4 * MAX_PER_HANDLER;
 /// How long after its deadline a claimed query is kept. The asking node has stopped waiting by then, even if its deadline is a
 /// little later than the local one.
-const RETENTION: Duration = ANSWER_GRACE.saturating_mul(3);
+const RETENTION: Duration = ANSWER_GRACE.saturating_add(Duration::from_secs(1));
 
 /// The unanswered queries of all handlers, by id.
 #[derive(Clone, Default)]
@@ -84,6 +84,10 @@ impl PendingQueries {
     pub(super) fn claim(&self, id: &str) -> Result<Duration, Problem> {
         let mut table = self.table();
         let pending = table.unclaimed(id)?;
+        if pending.query.is_cancelled() {
+            table.queries.remove(id).into_iter().for_each(|pending| refuse(pending.query, "it was cancelled"));
+            return Err(unknown(id));
+        }
         let remaining = pending.query.remaining();
         if remaining.as_millis() == 0 {
             table.expire_unclaimed(id);
@@ -196,6 +200,9 @@ fn fail(query: IncomingQuery, reason: &str) {
 }
 
 fn unknown(id: &str) -> Problem {
-    let detail = format!("query {:?} is not pending: it has expired, was answered, or its handler has disconnected", abridge(id));
+    let detail = format!(
+        "query {:?} is not pending: it has expired, was answered or cancelled, or its handler has disconnected",
+        abridge(id)
+    );
     Problem::new(StatusCode::NOT_FOUND, "unknown-query", detail)
 }
