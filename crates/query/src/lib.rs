@@ -53,8 +53,8 @@ pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum timeout of a query.
 pub const MAX_TIMEOUT: Duration = Duration::from_secs(3_600);
 /// How long after the deadline the asking node still waits for a member that may be running the query. A handler that is stopped
-/// at the deadline can report its failure in this time.
-pub const ANSWER_GRACE: Duration = Duration::from_secs(1);
+/// at the deadline can end its command and report the failure in this time.
+pub const ANSWER_GRACE: Duration = Duration::from_secs(3);
 /// The maximum number of queries that a node asks at a time. Their payloads take up to 32 MB.
 pub const MAX_QUERIES: usize = 1_024;
 

@@ -14,7 +14,7 @@ mod worker;
 use super::Failure;
 use super::cursor::{Cursor, Durability};
 use super::print::sanitize;
-use super::process::stop_signal;
+use super::process::{GRACE_PERIOD, stop_signal};
 use crate::cli::{Format, HandleOptions};
 use agent::{Agent, Requirements};
 use config::Handler;
@@ -27,6 +27,9 @@ use worker::{Progress, Worker};
 
 /// How much of a run's output is kept: as much as fits in the answer to a query.
 const MAX_OUTPUT: usize = bruit::query::MAX_PAYLOAD;
+
+// A command that is killed at a query's deadline must be reported while the asking node still waits.
+const _: () = assert!(GRACE_PERIOD.as_millis() < bruit::query::ANSWER_GRACE.as_millis());
 
 /// The tasks of all handlers.
 struct Tasks {
