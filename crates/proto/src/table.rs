@@ -38,6 +38,7 @@
 /// * `under [0, 1]`: the part's storage key prefix, if it is not the index.
 /// * `optional`: the field is an `Option`, and a node may run without the part.
 /// * `optional by METHOD`: as `optional`, but the part's messages are passed to that method of the composition.
+/// * `required by METHOD`: the same, for a part that is always present.
 ///
 /// Routing events between parts is left to the composition. It must define `fn drain(&mut self, cx)`, which is called at the end
 /// of every callback, takes the parts' events from the wiring, and handles them in one exhaustive `match`.

@@ -90,7 +90,6 @@ pub enum Event<E, F = Never> {
 compose_with_core! {
     [impl [Q: Protocol, R: Protocol] Beside<Q, R>, tells Event<Q::Event, R::Event>,
      says [Own = Q, Also = R] and Core(core::Event), seats at, fills [Events, Swim, Own, Also, Guest, Kv, Ring], on the wire;]
-    // As with `optional by`, the messages of membership go to a method.
     core at [core], indices [3 under [0, 0], required by on_swim_message] [4 under [0, 1]] [5 under [0, 2]] [9];
     // Columns: accessor, field, RNG, peers, tags, and the index, which is also the storage key prefix.
     /// The protocol `Q`: history, or a custom protocol.
