@@ -14,8 +14,8 @@ pub struct Health {
     pub ok: bool,
     /// Whether the agent should receive traffic.
     pub ready: bool,
-    /// Whether the member list can be relied on: it has matched another member's, or the agent has no cluster to join; and the
-    /// agent is neither cut off nor leaving. Older agents omit this.
+    /// Whether the member list can be relied on: it has matched another member's since the start and since the agent last
+    /// declared a member dead, or no other member is left. False while the agent is leaving. Older agents omit this.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub synced: Option<bool>,
     /// Whether each check passes.

@@ -199,7 +199,8 @@ pub struct Swim {
     maintenance: maintenance::Maintenance,
     /// The number of probes started. At one per second it overflows after 136 years.
     probes: u32,
-    has_synced: bool,
+    /// The number of members that this node has declared dead since its digest last matched a peer's. It starts at the maximum.
+    unconfirmed_deaths: u8,
     /// The state supplied by an overlay protocol, or `None` if SWIM alone determines the membership.
     partial_view: Option<Box<partial_view::PartialView>>,
 }
@@ -219,7 +220,7 @@ impl Swim {
             active: Lazy::default(),
             maintenance: maintenance::Maintenance::default(),
             probes: 0,
-            has_synced: false,
+            unconfirmed_deaths: u8::MAX,
             partial_view: None,
             config,
         }

@@ -245,8 +245,6 @@ impl Swim {
     /// Compares a peer's digest with the local one. A mismatch on two consecutive pings or acks starts a delta sync.
     pub(crate) fn compare(&mut self, cx: &mut Context<'_, Self>, from: Origin, digest: u32) {
         let Some(peer) = from.peer else { return };
-        // Contact has resumed, so the members that were declared dead during the isolation may be alive.
-        self.has_synced &= !self.is_isolated();
         match self.members.status(peer) {
             // A new node receives pings from many unknown peers. Delta syncs will fetch their records.
             None if self.is_settling() => {}
@@ -264,7 +262,7 @@ impl Swim {
             return;
         }
         if digest == self.advertised_digest() {
-            self.has_synced = true;
+            self.unconfirmed_deaths = 0;
             if self.active.isolation.mismatch.count > 0 {
                 self.active.isolation.mismatch.count = 0;
             }
@@ -285,10 +283,11 @@ impl Swim {
         }
     }
 
-    /// Returns whether the list of live members has matched that of another node, since the start or the last isolation. Until
-    /// then, live members may be missing from it or listed as dead.
+    /// Returns whether the list of live members has matched that of another node, both since the start and since this node
+    /// last declared a member dead. Until then, live members may be missing from the list, or this node may be the one that is
+    /// cut off. The death of the only remaining peer needs no match, because no other node could provide one.
     pub fn has_synced(&self) -> bool {
-        self.has_synced
+        self.unconfirmed_deaths <= u8::from(self.members.live_count() == 0)
     }
 
     /// Returns the digest that pings and acks carry.

@@ -210,6 +210,7 @@ impl Swim {
             incarnation
         };
         self.active.counters.declared_dead += 1;
+        self.unconfirmed_deaths = self.unconfirmed_deaths.saturating_add(1);
         self.mark_gone(cx, peer, incarnation, Status::Dead, None);
         self.note_recent_change(peer);
         let by = self.id();

@@ -263,7 +263,9 @@ impl Swim {
         }
         self.join_done(cx, stream);
         let equal = digest == self.members.digest();
-        self.has_synced |= equal;
+        if equal {
+            self.unconfirmed_deaths = 0;
+        }
         let Some(session) = self.active.sync.session(stream) else { return };
         if !equal && !std::mem::replace(&mut session.compared_buckets, true) {
             let depth = depth_for(self.members.count());

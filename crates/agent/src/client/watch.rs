@@ -21,7 +21,7 @@ use std::convert::Infallible;
 use std::ffi::OsString;
 use std::process::ExitCode;
 use std::rc::Rc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
@@ -31,6 +31,8 @@ const RECONNECT_INTERVAL: Duration = Duration::from_millis(250);
 const COALESCE_INTERVAL: Duration = Duration::from_millis(50);
 /// The longest time between two requests of a source. Some changes have no event, such as that of the agent's sync state.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
+/// Shorter interruptions are not logged. One follows each failure of a member, until another member has confirmed it.
+const QUIET_PERIOD: Duration = Duration::from_secs(2);
 
 /// One line of JSON.
 type Snapshot = Rc<[u8]>;
@@ -47,6 +49,8 @@ struct Publisher {
     latest: watch::Sender<Option<Snapshot>>,
     /// The last reported reason why there is no snapshot.
     problem: Option<String>,
+    /// When the last snapshot was withdrawn, unless there is a newer one.
+    withdrawn: Option<Instant>,
     has_published: bool,
 }
 
@@ -60,7 +64,7 @@ pub(super) async fn run(command: &WatchCommand, agent: Option<&str>) -> Result<E
     };
     let stop = stop_signal()?;
     let (latest, snapshots) = watch::channel(None);
-    let publisher = Publisher { latest, problem: None, has_published: false };
+    let publisher = Publisher { latest, problem: None, withdrawn: None, has_published: false };
     tokio::select! {
         Err(failure) = follow(source, agent, publisher) => Err(failure),
         done = run_commands(Scheduler::new(snapshots, options.debounce), options, agent, stop) => done,
@@ -129,7 +133,7 @@ impl Publisher {
         if self.problem.take().is_some() {
             eprintln!("bruit: the agent is synced; watching");
         }
-        self.has_published = true;
+        (self.has_published, self.withdrawn) = (true, None);
         let mut line = serde_json::to_vec(snapshot).expect("plain data serializes to JSON");
         line.push(b'\n');
         if self.latest.borrow().as_deref() != Some(&line) {
@@ -140,7 +144,8 @@ impl Publisher {
     /// Withdraws the latest snapshot, so that neither a pending run nor a retry uses it.
     fn withdraw(&mut self, problem: String) {
         self.latest.send_if_modified(|latest| latest.take().is_some());
-        if self.problem.as_ref() != Some(&problem) {
+        let is_brief = self.has_published && self.withdrawn.get_or_insert_with(Instant::now).elapsed() < QUIET_PERIOD;
+        if !is_brief && self.problem.as_ref() != Some(&problem) {
             eprintln!("bruit: waiting: {}", sanitize(&problem));
             self.problem = Some(problem);
         }

@@ -126,6 +126,20 @@ fn a_restarted_agent_that_has_forgotten_the_cluster_causes_no_run() {
 }
 
 #[test]
+fn an_agent_that_loses_all_its_peers_at_once_keeps_the_last_snapshot() {
+    let machine = Machine::new();
+    let [_a, b, c] = start_three(&machine);
+    let watch = Watch::start(&machine, "members --status alive", "cat");
+    watch.until(|members| names(members) == "abc");
+    [&b, &c].iter().for_each(|peer| peer.signal("-STOP"));
+    watch.until_logged("not synced: no other member answers");
+    ["b", "c"].iter().for_each(|peer| machine.wait_for_status("a", peer, "dead"));
+    watch.until(|members| names(members) == "abc");
+    ["b", "c"].iter().for_each(|peer| succeed(&machine, &format!("force-leave {peer} --agent a")));
+    watch.until(|members| names(members) == "a");
+}
+
+#[test]
 fn the_first_run_waits_until_the_agent_has_joined() {
     let machine = Machine::new();
     let watch = Watch::start(&machine, "members", "cat");

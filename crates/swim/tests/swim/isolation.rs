@@ -79,3 +79,28 @@ fn last_node_after_leaves_is_not_isolated() {
     c.h.run(secs(5));
     assert!(!c.h.site(3).is_isolated());
 }
+
+fn live_count(c: &Cluster) -> usize {
+    c.h.site(1).members().filter(|member| member.is_live()).count()
+}
+
+/// To the node, this looks the same as being cut off.
+#[test]
+fn node_that_loses_all_peers_at_once_is_never_synced_with_a_shorter_list() {
+    for seed in 0..8 {
+        let mut c = Cluster::joined(6, seed);
+        c.until(secs(10), |c| c.h.site(1).has_synced()).expect("the node syncs");
+        (2..=6).for_each(|i| c.h.kill(i));
+        assert_eq!(c.until(secs(300), |c| live_count(c) < 6 && c.h.site(1).has_synced()), None, "seed {seed}");
+        assert_eq!(live_count(&c), 1);
+    }
+}
+
+#[test]
+fn node_that_loses_its_peers_one_by_one_is_synced_after_each() {
+    let mut c = Cluster::joined(4, 1);
+    for peer in (2..=4).rev() {
+        c.h.kill(peer);
+        c.until(secs(60), |c| live_count(c) == peer as usize - 1 && c.h.site(1).has_synced()).expect("the death is confirmed");
+    }
+}

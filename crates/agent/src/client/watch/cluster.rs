@@ -46,10 +46,11 @@ impl<'a> Source<'a> {
     }
 
     async fn read(&mut self, session: &Session<'_>) -> Result<Value, Failure> {
-        // The order matters: data that is read before the agent has synced is incomplete, whatever a later check says.
+        // The agent may become synced, or cease to be, while the data is read. So it is checked before and after.
         check_synced(&session.get(HEALTH_PATH).await?)?;
         let mut members: Vec<Member> = session.get("/v1/members").await?;
         let ring: Option<Ring> = if let Subject::Ring = self.subject { Some(session.get("/v1/ring").await?) } else { None };
+        check_synced(&session.get(HEALTH_PATH).await?)?;
         session.verify().await?;
 
         // Most suspicions are refuted within a second, which is no reason to reconfigure anything.
@@ -99,15 +100,12 @@ impl<'a> Source<'a> {
 }
 
 fn check_synced(health: &Health) -> Result<(), Failure> {
-    match health.synced {
-        Some(true) => Ok(()),
-        Some(false) => {
-            let cause = ["running", "joined", "connected"].iter().find_map(|check| health.problems.get(*check));
-            let cause = cause.map_or_else(String::new, |cause| format!(": {cause}"));
-            Err(unavailable(format!("the agent's member list is not synced{cause}")))
-        }
-        None => Err(Failure::new(Failure::CONFLICT, "the agent runs an older version: restart it with this binary")),
+    if health.synced == Some(true) {
+        return Ok(());
     }
+    let cause = ["running", "joined", "connected"].iter().find_map(|check| health.problems.get(*check));
+    let cause = cause.map_or("no other member has confirmed it yet", String::as_str);
+    Err(unavailable(format!("the agent's member list is not synced: {cause}")))
 }
 
 /// Leaves out the fields that change although nothing has happened to a member: its incarnation and the age of its status.

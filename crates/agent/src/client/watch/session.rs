@@ -1,7 +1,8 @@
 //! Requests to one process of an agent.
 
 use crate::client::http::EventStream;
-use crate::client::{Failure, Request, find};
+use crate::client::{Failure, HEALTH_PATH, Request, find};
+use bruit_api::health::Health;
 use bruit_api::membership::MembershipMode;
 use bruit_api::process::Info;
 use serde::de::DeserializeOwned;
@@ -24,8 +25,11 @@ impl<'a> Session<'a> {
             return Err(unavailable(format!("the agent {:?} has taken the place of {expected:?}", info.name)));
         }
         if info.membership == MembershipMode::Partial {
-            let why = "a watch needs full membership: with partial membership, an agent knows only its neighbours";
+            let why = "a watch needs full membership: with partial membership, an agent has no member list, store or ring";
             return Err(Failure::new(Failure::CONFLICT, why));
+        }
+        if get::<Health>(agent, HEALTH_PATH).await?.synced.is_none() {
+            return Err(Failure::new(Failure::CONFLICT, "the agent runs an older version: restart it with this binary"));
         }
         Ok(Session { agent, process: (info.pid, info.started_ms) })
     }

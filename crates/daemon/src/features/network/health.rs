@@ -69,7 +69,7 @@ pub(super) async fn check(health: &mut Health, agent: &Agent, freshness: Freshne
     // If only one peer is unresponsive, that peer is as likely to be at fault as this agent. Neighbours in a partial view
     // are not probed over TCP, so that evidence is missing and the threshold is one higher.
     let tolerated = if contact.is_partial { 2 } else { 1 };
-    let is_cut_off = is_lost && contact.live + contact.dead > tolerated && !contact.peer_was_down;
+    let is_cut_off = is_lost && !has_no_seed && contact.live + contact.dead > tolerated && !contact.peer_was_down;
     let has_joined = has_met || has_no_seed;
 
     let remedy = if has_joined && !is_lost { String::new() } else { remedy(agent, seeds).await? };
@@ -79,8 +79,8 @@ pub(super) async fn check(health: &mut Health, agent: &Agent, freshness: Freshne
     health.report("connected", is_lost.then(|| format!("no other member answers; {remedy}{gone}")));
     health.report("reachable", fault.as_ref().map(NetworkFault::to_string));
     health.report("punctual", contact.delay_problem());
-    health.is_synced = !is_cut_off && (contact.has_synced || (has_no_seed && contact.dead == 0));
-    health.ready &= (!is_cut_off || has_no_seed) && !fault.is_some_and(|fault| fault.is_local);
+    health.is_synced = contact.has_synced || (has_joined && is_alone && contact.dead == 0);
+    health.ready &= !is_cut_off && !fault.is_some_and(|fault| fault.is_local);
     health.score = contact.score;
     Ok(())
 }
