@@ -4,7 +4,7 @@ use crate::at::At;
 use crate::zone;
 use axum::Json;
 use bruit::ring::{Move, RingMember, SLOTS};
-use bruit::{Full, PeerId, Stopped};
+use bruit::{PeerId, Stopped};
 use bruit_api::ring::{self as api, Difference, Plan, PlanQuery, Ring, RingQuery};
 use bruit_http::{JsonResult, Problem, Query};
 use std::collections::BTreeMap;
@@ -15,7 +15,8 @@ const MAX_OWNERS: usize = 16;
 /// Lists the ring members. With `?compare=true`, also queries each member for its ring version.
 pub(crate) async fn all(At(node): At, Query(RingQuery { compare }): Query<RingQuery>) -> JsonResult<Ring> {
     let reports = if compare { node.ring().versions().await? } else { BTreeMap::new() };
-    let synced = Some(node.handle().inspect(Full::is_ring_synced).await?);
+    let now = node.now();
+    let synced = Some(node.handle().inspect(move |full| full.is_ring_synced(now)).await?);
     let snapshot = node.ring().snapshot()?;
     let owned = snapshot.ring().map(|ring| ring.slot_counts()).unwrap_or_default();
     let hex = |hash: u64| (hash != 0).then(|| format!("{hash:016x}"));

@@ -3,7 +3,7 @@
 use super::{Config, RingStatus};
 use crate::Full;
 use crate::beside::{RingHost, at};
-use bruit_proto::{Context, Duration, PeerId, Peers, Restored};
+use bruit_proto::{Context, Duration, PeerId, Peers, Restored, Time};
 use bruit_ring::control::{Control, Discovery, FAULT_DURATION, Role};
 use bruit_state::Refused;
 use bruit_swim::Member;
@@ -20,6 +20,9 @@ pub type RoleListener = Box<dyn FnMut(&Role) + Send>;
 pub fn drain_message(within: Duration) -> [u8; 8] {
     u64::try_from(within.as_millis()).unwrap_or(u64::MAX).to_be_bytes()
 }
+
+/// How long the endpoint state of a new member is awaited: ten rounds of its gossip.
+const STATE_TIMEOUT: Duration = Duration::from_secs(10);
 
 struct Host {
     config: Arc<Config>,
@@ -93,11 +96,12 @@ impl Full {
         self.ring_control.get().filter(|_| self.ring_host.is_some())
     }
 
-    /// Returns whether the node has discovered the cluster and, unless it is alone, has endpoint state from another member.
-    /// Until then its ring may lack members.
-    pub fn is_ring_synced(&self) -> bool {
+    /// Returns whether the node has discovered the cluster, and has the endpoint state of each member that has come up in the
+    /// last ten seconds. Until then its ring may lack members. Other members without state are taken to publish none.
+    pub fn is_ring_synced(&self, now: Time) -> bool {
+        let is_new = |peer| self.swim().member(peer).is_some_and(|member| now.since(member.since) < STATE_TIMEOUT);
         self.ring_control().is_some_and(Control::is_discovered)
-            && (self.swim().is_empty() || self.live_others().any(|peer| self.has_state_of(peer)))
+            && self.live_others().all(|peer| self.has_state_of(peer) || !is_new(peer))
     }
 
     /// Calls [`Control::set_awaiting_seeds`]. It takes effect at the end of the node's next turn.
