@@ -206,14 +206,22 @@ impl fmt::Display for Outcome {
 pub(super) fn stop_signal() -> Result<impl Future<Output = ()>, Failure> {
     let listen = |kind| unix::signal(kind).map_err(|e| Failure::new(Failure::FAILED, format!("cannot handle signals: {e}")));
     let (mut interrupt, mut terminate) = (listen(SignalKind::interrupt())?, listen(SignalKind::terminate())?);
-    let mut hangup = listen(SignalKind::hangup())?;
+    let hangup = (!is_hangup_ignored()).then(|| listen(SignalKind::hangup())).transpose()?;
     Ok(async move {
+        let hangup = async { hangup?.recv().await };
         tokio::select! {
             _ = interrupt.recv() => {}
             _ = terminate.recv() => {}
-            _ = hangup.recv() => {}
+            Some(()) = hangup => {}
         }
     })
+}
+
+/// Returns whether this process was started with SIGHUP ignored, as by `nohup`. Only Linux reports that without unsafe code.
+fn is_hangup_ignored() -> bool {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let mask = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
+    mask.is_some_and(|mask| mask & (1 << (Signal::HUP.as_raw() - 1)) != 0)
 }
 
 #[cfg(test)]

@@ -167,6 +167,21 @@ fn a_run_that_hangs_or_fails_is_retried_and_a_signal_ends_the_watch() {
     assert!(machine.0.join("ended").exists());
 }
 
+#[cfg(target_os = "linux")]
+#[test]
+fn a_watch_under_nohup_survives_a_hangup() {
+    let machine = Machine::new();
+    let _agent = machine.start("a", &[]);
+    let (output, mut nohup) = (machine.path("out"), std::process::Command::new("nohup"));
+    nohup.args([env!("CARGO_BIN_EXE_bruit"), "watch", "kv", "--agent", &machine.path("bruit/a.sock"), "--", "cat"]);
+    let process = Agent::spawn_silent(nohup.stdout(File::create(&output).unwrap()));
+    let watch = Watch { process, log: output.clone(), output };
+    watch.until(|keys| *keys == json!([]));
+    watch.process.signal("-HUP");
+    succeed(&machine, "kv put key 1");
+    watch.until(|keys| keys[0]["value"] == "1");
+}
+
 #[test]
 fn errors_that_waiting_cannot_fix_end_the_watch() {
     let machine = Machine::new();
