@@ -3,7 +3,7 @@
 use super::agent::{Agent, RETRY_INTERVAL, is_transient, retry};
 use super::config::Handler;
 use super::members::{Entry, Snapshot};
-use super::worker::{Job, Record};
+use super::worker::{Job, Record, origin};
 use crate::client::http::{EventStream, STREAM_READ_TIMEOUT};
 use crate::client::{AGENT_STOPPED, Failure, HEALTH_PATH, Request, activity};
 use bruit_api::activity::{Activity, ActivityKind as Kind};
@@ -117,9 +117,10 @@ impl Reader {
         let (record, missed) = (Record { id: id.into(), received_ms }, activity.missed.unwrap_or_default());
         match activity.kind {
             Kind::Event if activity.name.as_ref().is_some_and(|name| self.handler.filter.users.contains(name)) => {
-                let name = activity.name.clone().unwrap_or_default();
+                let (name, origin) = (activity.name.clone().unwrap_or_default(), origin(&activity));
                 if self.queue.try_send(Job::User(record, Box::new(activity))).is_err() {
-                    self.handler.log(format_args!("user:{name}: dropped, because the queue of {} is full", self.handler.queue));
+                    let capacity = self.handler.queue;
+                    self.handler.log(format_args!("user:{name}{origin}: dropped, because the queue of {capacity} is full"));
                 }
             }
             Kind::Up | Kind::Dead | Kind::Left | Kind::Changed if self.handler.tracks_members() => {

@@ -144,11 +144,13 @@ impl Worker {
 
     async fn on_user_event(&mut self, record: Record, event: Activity) -> Result<(), Halt> {
         let payload = bytes::decode("payload", event.payload.as_deref(), event.payload_base64.as_deref()).map_err(malformed)?;
+        let origin = origin(&event);
         let trigger = Trigger::user(event.name.unwrap_or_default(), event.ltime.unwrap_or_default(), payload);
         self.check_agent().await?;
         self.cursor.after = Some(record.id);
         let sent_ms = self.sent_ms(&event.id.unwrap_or_default(), record.received_ms).await;
-        if self.is_stale(sent_ms, &trigger) { Ok(()) } else { self.run_event(&trigger).await }
+        let description = format!("{trigger}{origin}");
+        if self.is_stale(sent_ms, &description) { Ok(()) } else { self.run_event(&trigger, description).await }
     }
 
     /// Returns when an event was sent, if `--max-age` needs to know. An agent that catches up receives events much later.
@@ -213,7 +215,7 @@ impl Worker {
             return Ok(self.cursor.save(Durability::PowerLoss).await?);
         }
         self.check_agent().await?;
-        self.run_event(&Trigger::members(event, members)).await
+        self.run_event(&Trigger::members(event, members), event.as_str().into()).await
     }
 
     async fn on_query(&mut self, query: IncomingQuery) -> Result<(), Halt> {
@@ -245,8 +247,9 @@ impl Worker {
         }
     }
 
-    async fn run_event(&mut self, trigger: &Trigger) -> Result<(), Halt> {
-        self.cursor.state.running = Some(trigger.to_string());
+    /// `description` identifies the event in the log of the next process, if this one does not outlive the run.
+    async fn run_event(&mut self, trigger: &Trigger, description: String) -> Result<(), Halt> {
+        self.cursor.state.running = Some(description);
         self.cursor.save(Durability::PowerLoss).await?;
         let (outcome, output) = self.invoke(trigger, self.handler.timeout).await;
         self.cursor.state.running = None;
@@ -301,6 +304,11 @@ fn print(bytes: &[u8]) -> io::Result<()> {
     static ORDER: Mutex<()> = Mutex::new(());
     let _turn = ORDER.lock();
     File::from(io::stdout().as_fd().try_clone_to_owned()?).write_all(bytes)
+}
+
+/// Returns the suffix that tells a lost event from others of the same name in the log.
+pub(super) fn origin(event: &Activity) -> String {
+    format!(" (from {}, ltime {})", event.from.as_deref().unwrap_or("an unknown member"), event.ltime.unwrap_or_default())
 }
 
 async fn stopped(mut stop: watch::Receiver<bool>) {

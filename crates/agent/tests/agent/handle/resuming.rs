@@ -26,7 +26,8 @@ fn restarted_handler_resumes_with_the_first_event_that_it_had_not_started() {
     send(&machine, "a", "while-killed");
     let mut handler = start();
     handler.wait_for_file(&runs, "while-killed");
-    assert!(handler.log().contains("user:hang: the previous process ended during this run"), "{}", handler.log());
+    handler.wait_for_log("user:hang (from a, ltime ");
+    handler.wait_for_log("): the previous process ended during this run");
     handler.stop();
     send(&machine, "a", "while-stopped");
     let handler = start();
@@ -104,7 +105,8 @@ fn max_age_counts_from_when_an_event_was_sent() {
     let is_old = |event: &serde_json::Value| event["name"] == "stale" && event["age_ms"].as_u64() > Some(4000);
     let age = || _ = pair.machine.until(&["event", "ls", "--agent", "b"], |all| all.as_array().unwrap().iter().any(is_old));
     let _a = pair.restart_around(a, "stale", age);
-    handler.wait_for_log("user:stale: skipped");
+    handler.wait_for_log("user:stale (from b, ltime ");
+    handler.wait_for_log("): skipped");
     assert!(!handler.output().contains("stale"));
 }
 
@@ -174,7 +176,8 @@ fn events_that_are_queued_at_a_stop_run_after_the_next_start() {
     send(&machine, "a", "running");
     handler.wait_for_file(&machine.path("runs"), "started");
     ["queued", "dropped"].iter().for_each(|event| send(&machine, "a", event));
-    handler.wait_for_log("user:dropped: dropped");
+    handler.wait_for_log("user:dropped (from a, ltime ");
+    handler.wait_for_log("): dropped, because");
     handler.stop();
     assert!(handler.log().contains("stopping with 1 queued; events among them resume"), "{}", handler.log());
     let handler = Process::handle(&machine, &CURSOR, &ECHO);
