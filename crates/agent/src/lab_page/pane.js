@@ -116,7 +116,7 @@ export class Pane {
     if (!this.#snapshot || at < this.#snapshot.at) this.#snapshot = trace.snapshotAt(at);
     const snapshot = this.#snapshot;
     snapshot.advance(trace, at);
-    say(this.#hash, hex(snapshot.hash));
+    say(this.#hash, hex(trace.hashAt(snapshot)));
     set(this.#hash, "data-cycle", snapshot.cycle);
     say(this.#outcome, summarize(view, trace, view.name === "average" || isEndless(this.#setup)));
     set(this.element, "data-topology", trace.topology?.name);

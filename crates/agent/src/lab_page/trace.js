@@ -65,6 +65,8 @@ export class Trace {
   #keyFrames = [];
   /** The snapshot at the end of the last cycle. */
   #latest;
+  /** The snapshot at the cycle of the outcome, once it is needed. @type {Snapshot | null} */
+  #final = null;
   #infected;
 
   /** @param {Head} head */
@@ -102,6 +104,16 @@ export class Trace {
     }
     this.#latest.changed = [];
     if (cycle.cycle % KEY_FRAME_INTERVAL === 0) this.#keyFrames.push(this.#latest.copy());
+  }
+
+  /**
+   * Returns the hash to show with a snapshot. It stays at its final value if the run continues beyond its outcome, where the
+   * equivalent command ends.
+   * @param {Snapshot} snapshot
+   */
+  hashAt(snapshot) {
+    if (!this.outcome || snapshot.cycle <= this.outcome.cycles) return snapshot.hash;
+    return (this.#final ??= this.snapshotAt(this.outcome.cycles * CYCLE)).hash;
   }
 
   /** Returns a new snapshot at a time. @param {number} at */

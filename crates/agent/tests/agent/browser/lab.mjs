@@ -90,6 +90,14 @@ test("stepping back and forth, or seeking to a time, restores the same state", a
   assertNoErrors(page);
 });
 
+test("a run that continues beyond its outcome ends with the hash of its command", async () => {
+  const settings = { setup: "anti-entropy", nodes: "50" };
+  const page = await browser.visit(address({ ...settings, at: "30" }), { viewport: SMALL });
+  await waitForRuns(page, 1);
+  const expected = JSON.stringify([[30, hashes(settings).at(-1)]]);
+  await until(async () => JSON.stringify(await shown(page)) === expected, expected);
+});
+
 test("two panes share the clock and show separate runs with the same seed and faults", async () => {
   const world = { nodes: "800", seed: "3", loss: "5%", crash: "10%@4" };
   const [left, right] = ["rumor:exchange=push,k=3", "rumor:exchange=pull,k=3"];
