@@ -74,7 +74,8 @@ function protocolFields(pane, settings, change) {
   const select = (/** @type {string} */ protocol) => {
     const { scenario, sendLoop, onGraph } = protocolOf(protocol);
     const crash = parseRootCrash(settings.crash) && !sendLoop ? "" : settings.crash;
-    change({ crash, topology: onGraph ? settings.topology : "", ...scenario, [pane]: protocol });
+    const kept = new Map([...values].filter(([key]) => onGraph && key === "topology"));
+    change({ crash, topology: onGraph ? settings.topology : "", ...scenario, [pane]: formatSetup(protocol, kept) });
   };
   const parameters = protocolOf(name).parameters.filter(({ when }) => !when || when(values));
   return [

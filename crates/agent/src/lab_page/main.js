@@ -95,7 +95,7 @@ function showStatus(isLoading) {
   set(byId("banner"), "hidden", problems.length === 0);
   say(byId("banner"), problems.join("; "));
   const nodes = settings.topology === "file" ? (panes[0].trace?.nodes ?? 0) : settings.nodes;
-  say(byId("summary"), errors.size > 0 ? "not run" : `${nodes} nodes, seed ${settings.seed}${isLoading ? ", running" : ""}`);
+  say(byId("summary"), errors.size > 0 ? "not run" : `${nodes} nodes, seed ${settings.seed || 1}${isLoading ? ", running" : ""}`);
 }
 
 const invalidate = () => panes.forEach((pane) => pane.invalidate());

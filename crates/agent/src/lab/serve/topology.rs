@@ -20,7 +20,7 @@ pub(super) fn parse(name: &str, body: &[u8]) -> Result<Option<Topology>, String>
     match (name, Model::named(name)) {
         (_, Some(model)) => Ok(Some(Topology::Model(model))),
         (Topology::COMPLETE, _) => Ok(None),
-        (FROM_BODY, _) if body.is_empty() => Err("the edge list is empty: send it as the body of a POST request".into()),
+        (FROM_BODY, _) if body.is_empty() => Err("the edge list is empty: choose a file with one edge per line".into()),
         (FROM_BODY, _) => {
             let list = EdgeList::parse(PATH, body)?;
             check_size("nodes", list.graph().nodes() as usize, MAX_DETAILED_NODES as usize)?;
