@@ -118,7 +118,7 @@ impl<'a> Edges<'a> {
         let Some((first_number, first_line)) = lines.next() else { return Ok((edges, None)) };
         let first = separator.split(first_line, MAX_COLUMNS).or_else(|_| separator.split(first_line, 2));
         let first = first.map_err(at(first_number))?;
-        let shifted = header::shifted_columns(&first);
+        let shifted = header::shifted_columns(&first, fields::lines(text).nth(1).map_or("", |(_, line)| line));
         if shifted.is_none() {
             ends(&first, [0, 1], separator).map_err(at(first_number))?;
         }
@@ -142,7 +142,7 @@ impl<'a> Edges<'a> {
     fn add(&mut self, ends: [&Cow<'a, str>; 2]) -> Result<(), String> {
         let edge = ends.map(|name| {
             let next = self.numbers.len() as u32;
-            *self.numbers.entry(name.clone()).or_insert(next)
+            *self.numbers.entry(without_zero_decimals(name)).or_insert(next)
         });
         self.edges.push(edge);
         let limit = *Experiment::NODES.end();
@@ -172,6 +172,12 @@ fn ends<'f, 'a>(fields: &'f [Cow<'a, str>], columns: [usize; 2], separator: Sepa
             Err(format!("expected two nodes separated by {}, but found {found}", separator.description()))
         }
     }
+}
+
+/// Turns `2.0` into `2`. A data frame writes integers that way in a column that has also held a missing value.
+fn without_zero_decimals<'a>(name: &Cow<'a, str>) -> Cow<'a, str> {
+    let integer = name.strip_suffix(".0").filter(|digits| digits.parse::<u64>().is_ok());
+    integer.map_or_else(|| name.clone(), |digits| digits.to_owned().into())
 }
 
 /// Returns a sort key under which `n2` precedes `n10`.

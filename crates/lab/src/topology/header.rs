@@ -1,5 +1,6 @@
 //! Decides whether the first line of an edge list is a header.
 
+use super::fields::Separator;
 use std::borrow::Cow;
 
 /// The usual titles of the columns that hold the ends of an edge.
@@ -25,6 +26,8 @@ const TITLES: [&str; 20] = [
     "u",
     "v",
 ];
+/// The usual titles of a column of row numbers.
+const INDEX_TITLES: [&str; 7] = ["", "id", "index", "row", "no", "edge", "edge_id"];
 /// The endings that a title may have, as in `FromNodeId`.
 const SUFFIXES: [&str; 7] = ["", "id", "node", "nodeid", "name", "a", "b"];
 
@@ -39,15 +42,25 @@ fn is_number(field: &str) -> bool {
 }
 
 /// Returns the columns of the two ends if the first line is a header that puts another column before them, such as the row
-/// numbers that pandas and R write.
-pub(super) fn shifted_columns(first: &[Cow<'_, str>]) -> Option<[usize; 2]> {
+/// numbers that pandas and R write. `second` is the text of the next line.
+pub(super) fn shifted_columns(first: &[Cow<'_, str>], second: &str) -> Option<[usize; 2]> {
     let find = |titles: &[&str]| first.iter().position(|field| title(field).is_some_and(|title| titles.contains(&title)));
     let titled = find(&["source", "from", "src"]).zip(find(&["target", "to", "dst", "dest", "destination"]));
+    let is_index = |name: &str| INDEX_TITLES.iter().any(|title| name.eq_ignore_ascii_case(title));
     match (titled, first) {
+        // R's `write.table` quotes its row numbers, and gives them no title.
+        (_, [a, _, ..]) if !is_number(a) && !is_index(a) && is_first_row_of_r(second, first.len()) => Some([1, 2]),
         (Some((source, target)), _) => (source.max(target) > 1).then_some([source, target]),
-        (None, [index, a, b, ..]) if index.is_empty() && !is_number(a) && !is_number(b) => Some([1, 2]),
+        (None, [index, a, b, ..]) if index.is_empty() && (!is_number(a) && !is_number(b) || a == "0" && b == "1") => Some([1, 2]),
+        (None, [index, a, b, ..]) if is_index(index) && title(a).is_some() && title(b).is_some() => Some([1, 2]),
         (None, _) => None,
     }
+}
+
+/// Returns whether `line` starts with the row name `"1"`, and has one field more than a header of so many `titles`.
+fn is_first_row_of_r(line: &str, titles: usize) -> bool {
+    let separator = Separator::infer(line);
+    line.starts_with("\"1\"") && separator.split(line, titles + 2).is_ok_and(|fields| fields.len() == titles + 1)
 }
 
 /// Returns whether the `first` line is a header, given the `second` line and the `names` of the nodes in all other lines.

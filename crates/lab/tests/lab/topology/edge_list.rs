@@ -34,6 +34,10 @@ fn separators_quotes_comments_and_headers_do_not_change_the_graph() {
         "FromNodeId\tToNodeId\na\tb\nb\tc\n",
         "router,switch,cost\na,b,1\nb,c,2\n",
         ",left,right\n0,a,b\n1,b,c\n",
+        ",0,1\n0,a,b\n1,b,c\n",
+        "id,node1,node2\n0,a,b\n1,b,c\n",
+        "\"from\" \"to\"\n\"1\" \"a\" \"b\"\n\"2\" \"b\" \"c\"\n",
+        "\"V1\" \"V2\" \"weight\"\n\"1\" \"a\" \"b\" 5\n\"2\" \"b\" \"c\" 6\n",
         "Id,Source,Target,Type\n7,a,b,Undirected\n8,b,c,Undirected\n",
     ] {
         assert_eq!(links(text), "a-b|b-c", "{text:?}");
@@ -45,6 +49,8 @@ fn names_are_kept_and_ordered_naturally() {
     for (text, expected) in [
         ("10 2\n2 0\n", "0-2|2-10"),
         ("a,b\n1,2\n2,30\n", "1-2|2-30"),
+        ("1,2.0\n2,3.0\n", "1-2|2-3"),
+        ("\"from\",\"to\"\n\"1\",\"2\"\n", "1-2"),
         ("n10 n2\n", "n2-n10"),
         ("New York,Zürich\nZürich,'s-Hertogenbosch\n", "'s-Hertogenbosch-Zürich|New York-Zürich"),
         ("New York\tRouter #1\n", "New York-Router #1"),
