@@ -23,18 +23,19 @@ pub(crate) fn run(options: &ArticleOptions, format: Format) -> Result<ExitCode> 
         bar.inc(1);
         bar.suspend(|| match format {
             Format::Json => json_with_seed(&row, options.seed),
-            Format::Text => print(&row),
+            Format::Text => print(&row, options.seed),
         });
     }
     bar.finish_and_clear();
     Ok(output::exit_code(ok))
 }
 
-fn print(row: &Row) {
+fn print(row: &Row, seed: u64) {
     println!("{}: {}", row.about, row.claim);
     let width = row.verdicts.iter().map(|verdict| verdict.claim.chars().count()).max().unwrap_or(0);
     row.verdicts.iter().for_each(|verdict| println!("  {}", line(verdict, width)));
-    println!("  {}\n", row.command);
+    let is_seeded = seed != Seeds::DEFAULT_BASE && row.command.starts_with("bruit lab paper ");
+    println!("  {}{}\n", row.command, if is_seeded { format!(" --seed {seed}") } else { String::new() });
 }
 
 #[cfg(test)]

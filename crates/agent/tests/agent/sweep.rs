@@ -121,6 +121,7 @@ fn shards_merge_and_inconsistent_files_are_rejected() {
     assert!(cells.len() == 12 && cells.iter().all(|cell| cell["runs"] == 4 && cell["traffic"]["error"].is_f64()), "{cells:?}");
     let missing = folder.partial("report 0.csv 1.csv 2.csv 4.csv");
     assert!(missing.contains("unfinished sweep: 9 of 48 runs are missing: 3, 8, 13, 18, 23, 28, 33, 38, ..."), "{missing}");
+    assert!(folder.fails("report whole.csv --svg ./whole.csv", 78).contains("would overwrite"));
     let duplicated = folder.fails("report whole.csv 4.csv", 78);
     assert!(duplicated.contains("9 of 48 runs are duplicated: 4, 9,"), "{duplicated}");
     let other = folder.fails("sweep rumor --runs 2 --to whole.csv", 78);

@@ -3,7 +3,7 @@ use super::{bad_file, cut_off_note};
 use crate::cli::{Format, ReportOptions};
 use crate::lab::paper::command_line;
 use crate::output;
-use anyhow::{Result, anyhow};
+use anyhow::{Result, anyhow, ensure};
 use bruit_lab::experiment::Setup;
 use bruit_lab::plot::format_number;
 use bruit_lab::sweep::picture;
@@ -46,7 +46,10 @@ pub(crate) fn report(options: &ReportOptions, format: Format) -> Result<ExitCode
 
 fn read(options: &ReportOptions) -> Result<Report> {
     let mut rows = Vec::new();
+    let picture = options.svg.as_ref().and_then(|path| path.canonicalize().ok());
     for file in &options.files {
+        let is_picture = picture.is_some() && file.canonicalize().ok() == picture;
+        ensure!(!is_picture, "--svg would overwrite the sweep {}: choose another file", file.display());
         rows.extend(Table::read(file)?.records.into_iter().map(|record| record.row));
     }
     summaries(rows).map_err(|error| anyhow!(error))
