@@ -103,6 +103,21 @@ test("a key is created, edited and deleted with the keyboard alone", async () =>
   assertNoErrors(page);
 });
 
+test("an unsaved edit survives a look at another key", async () => {
+  await write({ key: "draft/a", value: "old" }, { key: "draft/b", value: "other" });
+  const page = await browser.visit(url({ prefix: "draft/", key: "draft/a" }));
+  await press(page, "Edit");
+  await page.fill("textarea", "new");
+  await page.click("tr[data-id='draft/b'] a");
+  await untilText(page, ".stored-value", /other/);
+  await page.goBack();
+  await untilEqual(() => page.inputValue("textarea"), "new");
+  await untilText(page, DETAILS, /Written by/);
+  await save(page);
+  assert.equal((await read("draft/a")).value, "new");
+  assertNoErrors(page);
+});
+
 test("a write never replaces a version that the user has not seen", async () => {
   await write({ key: "shared", value: "old" });
   const page = await browser.visit(url({ key: "shared" }));

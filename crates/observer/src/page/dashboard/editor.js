@@ -6,6 +6,8 @@ import { fromEditable, toEditable } from "./value.js";
 
 /** @import {Entry} from "./types.js" */
 
+/** @typedef {{key: string, encoding: string, text: string, ttl: string}} Contents */
+
 export class Editor {
   #key = h("input", { name: "key", required: true, spellcheck: "false", autocapitalize: "off", autocomplete: "off" });
   #value = h("textarea", { name: "value", rows: 9, spellcheck: "false", autocapitalize: "off" });
@@ -18,6 +20,7 @@ export class Editor {
   );
   #ttl = h("input", { name: "ttl", placeholder: "none", spellcheck: "false", autocapitalize: "off", autocomplete: "off" });
   #keyField = field("Key", this.#key);
+  #isChanged = false;
   /** The container of the form's messages and buttons. */
   footer = h("div");
   element;
@@ -31,6 +34,7 @@ export class Editor {
     const options = h("div", { class: "row" }, field("Encoding", this.#encoding), field("TTL, such as 30s or 2h", this.#ttl));
     const fields = [this.#keyField, field("Value", this.#value), options];
     this.element = h("form", { class: "editor", hidden: true, submit }, ...fields, this.footer);
+    this.element.addEventListener("input", () => (this.#isChanged = true));
   }
 
   /**
@@ -54,6 +58,18 @@ export class Editor {
     this.#value.focus();
   }
 
+  /** Returns the contents of the form if the user has changed them, or else null. @returns {Contents | null} */
+  unsaved() {
+    if (this.element.hidden || !this.#isChanged) return null;
+    return { key: this.#key.value, encoding: this.#encoding.value, text: this.#value.value, ttl: this.#ttl.value };
+  }
+
+  /** Reopens the form for an existing key with contents that were not saved. @param {Contents} contents */
+  resume({ key, ttl, ...value }) {
+    this.#open(key, value, ttl);
+    this.#keyField.hidden = this.#isChanged = true;
+  }
+
   close() {
     this.element.hidden = true;
     this.#value.value = "";
@@ -71,7 +87,7 @@ export class Editor {
     this.#encoding.value = encoding;
     this.#value.value = text;
     this.#ttl.value = ttl;
-    this.element.hidden = false;
+    this.element.hidden = this.#isChanged = false;
   }
 }
 

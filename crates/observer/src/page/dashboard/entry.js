@@ -13,6 +13,7 @@ import { download, valueView } from "./value.js";
 import { facts, literal, loadState, message } from "./widgets.js";
 
 /** @import {Problem} from "../ask.js" */
+/** @import {Contents} from "./editor.js" */
 /** @import {Context, Entry, Listing} from "./types.js" */
 
 /** @typedef {{readable: boolean, writable: boolean | undefined, canWrite: boolean}} StoreState */
@@ -46,6 +47,8 @@ export class EntryDetails {
   #key = "";
   /** @type {Draft | null} */
   #draft = null;
+  /** The unsaved edits of keys that the user has navigated away from. @type {Map<string, {draft: Draft, contents: Contents}>} */
+  #suspended = new Map();
   #onChange;
   #onWrite;
   #focusTitle;
@@ -57,6 +60,9 @@ export class EntryDetails {
     this.#onChange = onChange;
     this.#onWrite = onWrite;
     this.#focusTitle = focusTitle;
+    addEventListener("beforeunload", (event) => {
+      if (this.#editor.unsaved() || this.#suspended.size > 0) event.preventDefault();
+    });
   }
 
   /** @param {URLSearchParams} params */
@@ -64,9 +70,25 @@ export class EntryDetails {
     const key = params.get("key") ?? "";
     const isNew = !key && params.has("new");
     if (key === this.#key && isNew === (this.#draft?.kind === "create")) return;
+    this.#suspendEdit();
     this.#key = key;
     this.#setDraft(isNew ? "create" : null);
     if (isNew) this.#editor.create(params.get("prefix") ?? "");
+    else this.#resumeEdit();
+  }
+
+  #suspendEdit() {
+    const [draft, contents] = [this.#draft, this.#editor.unsaved()];
+    if (draft?.kind === "edit" && !draft.sending && contents) this.#suspended.set(this.#key, { draft, contents });
+  }
+
+  /** The draft keeps its version, so a write by someone else in the meantime is still a conflict. */
+  #resumeEdit() {
+    const suspended = this.#suspended.get(this.#key);
+    if (!suspended) return;
+    this.#suspended.delete(this.#key);
+    this.#draft = suspended.draft;
+    this.#editor.resume(suspended.contents);
   }
 
   /** @param {boolean} online @param {boolean} readable */
