@@ -1,8 +1,10 @@
 //! Queries: requests that run on selected members and return each member's answer.
 
 use crate::bytes;
+use crate::encryption::EncryptMode;
 #[cfg(test)]
 use crate::openapi::Operation;
+use crate::tags::Tags;
 use serde::{Deserialize, Serialize};
 
 /// A request to run a query.
@@ -191,6 +193,10 @@ pub struct IncomingQuery {
 pub struct Claim {
     /// The time until the deadline, in milliseconds. Add it to the time at which the claim was sent.
     pub remaining_ms: u64,
+    /// The agent's current tags, which a handler passes to its command.
+    pub tags: Tags,
+    /// The agent's current encryption mode. Unless it is `require`, the query may have come from outside the cluster.
+    pub encrypt: EncryptMode,
 }
 
 /// A handler's answer. The query succeeded unless it has a non-zero `exit_code`, an `error` or `busy`.

@@ -1,4 +1,4 @@
-//! A minimal HTTP client that uses one connection per request.
+//! A minimal HTTP client.
 
 use super::{Failure, HEALTH_PATH, Request};
 use crate::client::AGENT_STOPPED;
@@ -27,7 +27,7 @@ const MAX_RESPONSE_BYTES: usize = 64 << 20;
 /// The maximum size of a stream event, in bytes: a 1 MiB value whose bytes JSON may escape as six each, plus metadata.
 const MAX_EVENT_BYTES: usize = 7 << 20;
 
-/// A connection to an agent, for one request.
+/// A new connection to an agent.
 pub(super) struct Socket {
     /// The agent's address or socket path, for error messages.
     endpoint: String,
@@ -92,6 +92,55 @@ impl Socket {
     }
 
     pub(super) async fn request(self, request: &Request) -> Result<Reply, Failure> {
+        self.into_checked_connection().await?.request(request).await
+    }
+
+    /// Opens a stream of server-sent events, from now on or after the event with this id.
+    pub(super) async fn stream(self, path: &str, after: Option<&str>) -> Result<EventStream, Failure> {
+        self.request_stream(&Request::get(path), after).await
+    }
+
+    /// Like [`stream`](Socket::stream), for a request with any method and body.
+    pub(super) async fn request_stream(self, request: &Request, after: Option<&str>) -> Result<EventStream, Failure> {
+        let endpoint = self.endpoint.clone();
+        let mut connection = self.into_checked_connection().await?;
+        let response = connection.send(request, after);
+        let response = with_timeout(REQUEST_TIMEOUT, &endpoint, "the request may or may not have been applied", response).await?;
+        let status = response.status();
+        if !status.is_success() {
+            let body = Limited::new(response.into_body(), MAX_EVENT_BYTES).collect().await.map(|body| body.to_bytes());
+            let value = body.ok().and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or(Value::Null);
+            return Err(super::error_response(&Reply { status: status.as_u16(), value }));
+        }
+        Ok(EventStream { endpoint, body: response.into_body(), buffer: Vec::new(), scanned: 0, last_id: None })
+    }
+
+    /// Returns a connection for requests that do no harm if a stalled agent applies them late.
+    pub(super) async fn into_connection(self) -> Result<Connection, Failure> {
+        let Socket { endpoint, host, stream } = self;
+        let (sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(|e| broken(&endpoint, &e))?;
+        tokio::spawn(connection);
+        Ok(Connection { endpoint, host, sender })
+    }
+
+    /// Checks liveness first: a stalled agent would otherwise apply a request later, after the command has reported failure.
+    async fn into_checked_connection(self) -> Result<Connection, Failure> {
+        let endpoint = self.endpoint.clone();
+        let mut connection = self.into_connection().await?;
+        with_timeout(LIVENESS_TIMEOUT, &endpoint, "the request was not sent", connection.check_liveness()).await?;
+        Ok(connection)
+    }
+}
+
+/// An HTTP connection to an agent, for one request after another. The agent closes it when it is idle.
+pub(super) struct Connection {
+    endpoint: String,
+    host: String,
+    sender: SendRequest<Full<Bytes>>,
+}
+
+impl Connection {
+    pub(super) async fn request(&mut self, request: &Request) -> Result<Reply, Failure> {
         let endpoint = self.endpoint.clone();
         let exchange = async {
             let response = self.send(request, None).await?;
@@ -105,32 +154,13 @@ impl Socket {
         with_timeout(limit, &endpoint, "the request may or may not have been applied", exchange).await
     }
 
-    /// Opens a stream of server-sent events, from now on or after the event with this id.
-    pub(super) async fn stream(self, path: &str, after: Option<&str>) -> Result<EventStream, Failure> {
-        self.request_stream(&Request::get(path), after).await
+    /// Waits for a response to `/livez`, which shows that the node's task is running. The status is ignored.
+    async fn check_liveness(&mut self) -> Result<(), Failure> {
+        let response = self.send(&Request::get("/livez"), None).await?;
+        Limited::new(response.into_body(), MAX_EVENT_BYTES).collect().await.map(drop).map_err(|e| broken(&self.endpoint, &e))
     }
 
-    /// Like [`stream`](Socket::stream), for a request with any method and body.
-    pub(super) async fn request_stream(self, request: &Request, after: Option<&str>) -> Result<EventStream, Failure> {
-        let endpoint = self.endpoint.clone();
-        let response = self.send(request, after);
-        let response = with_timeout(REQUEST_TIMEOUT, &endpoint, "the request may or may not have been applied", response).await?;
-        let status = response.status();
-        if !status.is_success() {
-            let body = Limited::new(response.into_body(), MAX_EVENT_BYTES).collect().await.map(|body| body.to_bytes());
-            let value = body.ok().and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or(Value::Null);
-            return Err(super::error_response(&Reply { status: status.as_u16(), value }));
-        }
-        Ok(EventStream { endpoint, body: response.into_body(), buffer: Vec::new(), scanned: 0, last_id: None })
-    }
-
-    async fn send(self, request: &Request, last_event_id: Option<&str>) -> Result<Response<Incoming>, Failure> {
-        let Socket { endpoint, host, stream } = self;
-        let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(|e| broken(&endpoint, &e))?;
-        tokio::spawn(connection);
-        // Check liveness first: a stalled agent would otherwise apply the request later, after the command has reported failure.
-        with_timeout(LIVENESS_TIMEOUT, &endpoint, "the request was not sent", check_liveness(&mut sender, &host, &endpoint))
-            .await?;
+    async fn send(&mut self, request: &Request, last_event_id: Option<&str>) -> Result<Response<Incoming>, Failure> {
         let body = request.body.clone().unwrap_or_default();
         let mut builder = hyper::Request::builder();
         if let Some(id) = last_event_id {
@@ -139,21 +169,13 @@ impl Socket {
         let request = builder
             .method(request.method)
             .uri(&request.path)
-            .header(header::HOST, host)
+            .header(header::HOST, &self.host)
             .header(header::CONTENT_TYPE, "application/json")
             .body(Full::new(Bytes::from(body)))
             .map_err(|e| Failure::new(Failure::USAGE, e.to_string()))?;
-        sender.send_request(request).await.map_err(|e| broken(&endpoint, &e))
+        self.sender.ready().await.map_err(|e| broken(&self.endpoint, &e))?;
+        self.sender.send_request(request).await.map_err(|e| broken(&self.endpoint, &e))
     }
-}
-
-/// Waits for a response to `/livez`, which shows that the node's task is running. The status is ignored.
-async fn check_liveness(sender: &mut SendRequest<Full<Bytes>>, host: &str, endpoint: &str) -> Result<(), Failure> {
-    let probe = hyper::Request::get("/livez").header(header::HOST, host).body(Full::default());
-    let probe = probe.map_err(|e| Failure::new(Failure::USAGE, e.to_string()))?;
-    let response = sender.send_request(probe).await.map_err(|e| broken(endpoint, &e))?;
-    Limited::new(response.into_body(), MAX_EVENT_BYTES).collect().await.map_err(|e| broken(endpoint, &e))?;
-    sender.ready().await.map_err(|e| broken(endpoint, &e))
 }
 
 /// Awaits `response` for at most `limit`. On timeout, the error says that the agent is not responding, followed by `consequence`.

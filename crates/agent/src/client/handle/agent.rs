@@ -6,6 +6,7 @@ use crate::client::{Failure, Request, find};
 use bruit_api::encryption::EncryptMode;
 use bruit_api::membership::MembershipMode;
 use bruit_api::process::Info;
+use bruit_api::query::Claim;
 use bruit_api::tags::Tags;
 use bruit_daemon::BAD_CONFIG;
 use serde::de::DeserializeOwned;
@@ -30,8 +31,8 @@ pub(super) struct Agent {
     /// The socket path or address.
     pub(super) endpoint: String,
     requirements: Requirements,
-    /// The tags at the last check.
-    tags: watch::Sender<Tags>,
+    /// The description at the last check.
+    info: watch::Sender<Info>,
 }
 
 impl Agent {
@@ -42,7 +43,7 @@ impl Agent {
             let endpoint = socket.endpoint().to_owned();
             let info: Info = socket.request(&Request::get("/v1/info")).await?.decode()?;
             requirements.check(&info)?;
-            Ok(Agent { name: info.name, endpoint, requirements, tags: watch::Sender::new(info.tags) })
+            Ok(Agent { name: info.name.clone(), endpoint, requirements, info: watch::Sender::new(info) })
         };
         let log = |problem: &str| eprintln!("bruit: waiting for the agent: {}", sanitize(problem));
         retry(attempt, |failure| is_transient(failure) && failure.code != Failure::DENIED, log).await
@@ -64,13 +65,20 @@ impl Agent {
             return Err(Failure::new(Failure::CONFLICT, text));
         }
         self.requirements.check(&info)?;
-        self.tags.send_replace(info.tags.clone());
+        self.info.send_replace(info.clone());
         Ok(info)
+    }
+
+    /// Checks the requirements without a request. A claim comes from the process that was checked when the handler registered,
+    /// and has those of its settings that can change.
+    pub(super) fn check_claim(&self, claim: Claim) -> Result<(), Failure> {
+        self.info.send_modify(|info| (info.tags, info.encrypt) = (claim.tags, claim.encrypt));
+        self.requirements.check(&self.info.borrow())
     }
 
     /// Returns the agent's tags at the last check.
     pub(super) fn tags(&self) -> Tags {
-        self.tags.borrow().clone()
+        self.info.borrow().tags.clone()
     }
 }
 

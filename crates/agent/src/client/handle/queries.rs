@@ -3,7 +3,7 @@
 use super::agent::{Agent, RETRY_INTERVAL, is_transient, retry};
 use super::config::Handler;
 use super::worker::Job;
-use crate::client::http::{EventStream, decode};
+use crate::client::http::{Connection, EventStream, decode};
 use crate::client::process::{Captured, Outcome};
 use crate::client::{AGENT_STOPPED, Failure, Request};
 use bruit_api::bytes;
@@ -44,7 +44,7 @@ pub(super) async fn receive(
             {
                 handler.log(format_args!("query:{}: refused, because the queue of {} is full", query.name, handler.queue));
                 // If this fails, the asking node reports this member as silent.
-                _ = send_answer(&agent, &query, &Answer { busy: true, ..Answer::default() }).await;
+                _ = agent.request::<Answered>(&answer_request(&query, &Answer { busy: true, ..Answer::default() })).await;
             }
         }
         drop(stream);
@@ -55,26 +55,46 @@ pub(super) async fn receive(
     }
 }
 
-/// Obtains the permission to start a query now. Returns the time until its deadline.
-pub(super) async fn claim(agent: &Agent, query: &IncomingQuery) -> Result<Duration, Failure> {
+/// The permission to start a query now.
+pub(super) struct Claimed {
+    /// The time until the deadline.
+    pub(super) remaining: Duration,
+    pub(super) claim: Claim,
+    /// The connection is kept for the answer. Connecting is much of the cost of a short query.
+    pub(super) connection: Connection,
+}
+
+pub(super) async fn claim(agent: &Agent, query: &IncomingQuery) -> Result<Claimed, Failure> {
+    let mut connection = agent.socket().await?.into_connection().await?;
     // Counting from before the request means that no delay can extend the deadline.
     let sent = Instant::now();
-    let claim: Claim = agent.request(&Request::new("POST", format!("/v1/queries/{}/claim", query.id))).await?;
+    let claim: Claim = connection.request(&Request::new("POST", format!("/v1/queries/{}/claim", query.id))).await?.decode()?;
     match Duration::from_millis(claim.remaining_ms.saturating_sub(sent.elapsed().as_millis() as u64 + 1)) {
         Duration::ZERO => Err(Failure::new(Failure::TIMEOUT, "its deadline has passed")),
-        remaining => Ok(remaining),
+        remaining => Ok(Claimed { remaining, claim, connection }),
     }
 }
 
-pub(super) async fn answer(agent: &Agent, query: &IncomingQuery, outcome: &Outcome, output: &Captured) -> Result<(), Failure> {
+pub(super) async fn answer(
+    agent: &Agent,
+    mut connection: Connection,
+    query: &IncomingQuery,
+    outcome: &Outcome,
+    output: &Captured,
+) -> Result<(), Failure> {
     let (exit_code, error) = outcome.code_or_error();
     // Escaped as JSON text, the output could exceed the limit of a request.
     let output_base64 = Some(bytes::to_base64(&output.bytes));
-    send_answer(agent, query, &Answer { exit_code, error, output_base64, truncated: output.is_truncated, ..Answer::default() })
-        .await
+    let request =
+        answer_request(query, &Answer { exit_code, error, output_base64, truncated: output.is_truncated, ..Answer::default() });
+    let answered: Result<Answered, Failure> = match connection.request(&request).await {
+        Ok(reply) => reply.decode(),
+        // The agent has closed the connection during a long run. Only the first answer counts, so repeating it is safe.
+        Err(_) => agent.request(&request).await,
+    };
+    answered.map(drop)
 }
 
-async fn send_answer(agent: &Agent, query: &IncomingQuery, answer: &Answer) -> Result<(), Failure> {
-    let request = Request::with_body("POST", format!("/v1/queries/{}/answer", query.id), answer);
-    agent.request::<Answered>(&request).await.map(|_| ())
+fn answer_request(query: &IncomingQuery, answer: &Answer) -> Request {
+    Request::with_body("POST", format!("/v1/queries/{}/answer", query.id), answer)
 }

@@ -5,6 +5,7 @@
 use super::agent::{Agent, is_transient};
 use super::config::Handler;
 use super::members::{Entry, Snapshot, View};
+use super::queries::Claimed;
 use super::serf::Trigger;
 use super::{MAX_OUTPUT, queries, unwind};
 use crate::cli::{Format, MemberEvent};
@@ -220,22 +221,27 @@ impl Worker {
 
     async fn on_query(&mut self, query: IncomingQuery) -> Result<(), Halt> {
         let trigger = Trigger::query(query.name.clone(), query.ltime, query.payload().map_err(malformed)?);
-        self.check_agent().await?;
-        let remaining = match queries::claim(&self.agent, &query).await {
-            Ok(remaining) => remaining,
+        let claimed = tokio::select! {
+            biased;
+            () = stopped(self.stop.clone()) => return Err(Halt::Stopped),
+            claimed = queries::claim(&self.agent, &query) => claimed,
+        };
+        let Claimed { remaining, claim, connection } = match claimed {
+            Ok(claimed) => claimed,
             Err(failure) => {
                 self.handler.log(format_args!("{trigger}: not run: {}", failure.text));
                 return Ok(());
             }
         };
+        self.agent.check_claim(claim)?;
         let (outcome, output) = self.invoke(&trigger, remaining.min(self.handler.timeout)).await;
-        if let Err(failure) = queries::answer(&self.agent, &query, &outcome, &output).await {
+        if let Err(failure) = queries::answer(&self.agent, connection, &query, &outcome, &output).await {
             self.handler.log(format_args!("{trigger}: the answer was not delivered: {}", failure.text));
         }
         Ok(self.report(&trigger, &outcome, output).await?)
     }
 
-    /// Precedes every run. Events that are already queued still run while the agent is down.
+    /// Precedes the run of every event. Events that are already queued still run while the agent is down.
     async fn check_agent(&self) -> Result<(), Halt> {
         tokio::select! {
             biased;

@@ -47,11 +47,14 @@ fn agent_is_checked_again_after_a_reload() {
     let (config, key) = (machine.path("bruit.toml"), machine.key("key"));
     fs::write(&config, "encrypt = 'require'").unwrap();
     let _a = machine.agent(&[&EXPOSED[..], &["--key-file", &key, "-c", &config]].concat());
-    let mut handler = Process::handle(&machine, &["user"], &ECHO);
+    let handlers = ["user", "query"].map(|filter| Process::handle(&machine, &[filter], &ECHO));
     fs::write(&config, "encrypt = 'permissive'").unwrap();
     assert_exit(&machine.bruit(&["reload"]), 0);
     send(&machine, "a", "deploy");
-    assert_eq!((handler.exit_code(), handler.output()), (Some(78), String::new()));
+    assert_exit(&machine.bruit(&["query", "deploy", "--timeout", "2m"]), 5);
+    for mut handler in handlers {
+        assert_eq!((handler.exit_code(), handler.output()), (Some(78), String::new()));
+    }
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use super::pending::Registration;
 use super::{LOG, event, problem};
 use crate::agent::Agent;
+use crate::settings::{ENCRYPT_MODES, word};
 use axum::extract::State;
 use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::{Extension, Json};
@@ -69,7 +70,9 @@ fn describe(query: &IncomingQuery) -> api::IncomingQuery {
 }
 
 pub(super) async fn claim(State(agent): State<Arc<Agent>>, Path(id): Path<String>) -> JsonResult<Claim> {
-    Ok(Json(Claim { remaining_ms: agent.pending_queries.claim(&id)?.as_millis() as u64 }))
+    let tags = bruit_observer::tags(&agent.node.tags().await?);
+    let encrypt = word(&ENCRYPT_MODES, &agent.loaded().settings.encrypt_mode()).into();
+    Ok(Json(Claim { remaining_ms: agent.pending_queries.claim(&id)?.as_millis() as u64, tags, encrypt }))
 }
 
 pub(super) async fn answer(State(agent): State<Arc<Agent>>, Path(id): Path<String>, body: Body) -> JsonResult<Answered> {
