@@ -7,10 +7,12 @@ mod effect_sink;
 mod spatial;
 mod streams;
 
+use crate::PREFETCH_GROUP;
 use crate::crash_mid_send::CrashMidSend;
 use crate::overlay::Tap;
 use bruit_proto::{
-    CloseReason, Context, FillSink, Origin, Outlet, Path, PeerId, Protocol, Rng, Room, StreamEvent, Time, Timers, Wall, Wire,
+    CloseReason, Context, FillSink, Origin, Outlet, Path, PeerId, Peers, Protocol, Rng, Room, StreamEvent, Time, Timers, Wall,
+    Wire,
 };
 use effect_sink::{EffectSink, InFlight};
 use std::slice::from_ref;
@@ -283,6 +285,9 @@ impl<P: Protocol, O: Overlay> Cycles<P, O> {
             self.order.swap(at, self.rng.below(at as u32 + 1) as usize);
         }
         for at in 0..self.hosts.len() {
+            if at.is_multiple_of(PREFETCH_GROUP) {
+                self.prefetch_peers(at);
+            }
             let i = self.order.get(at).copied().unwrap_or(at as u32);
             while self.hosts[i as usize].up
                 && let Some(timer) = self.hosts[i as usize].timers.take_due(now)
@@ -293,6 +298,12 @@ impl<P: Protocol, O: Overlay> Cycles<P, O> {
                 self.settle();
             }
         }
+    }
+
+    /// Loads the peers of the nodes that act next, from position `at` of a random order, so that the cache misses overlap.
+    fn prefetch_peers(&self, at: usize) {
+        let views = self.order.iter().skip(at).take(PREFETCH_GROUP).map(|i| self.overlay.view(*i));
+        std::hint::black_box(views.filter(|view| !view.is_empty()).fold(0, |sum, view| sum ^ view.get(0).0));
     }
 
     /// Delivers one wave of messages. Returns `true` if there was nothing to deliver.

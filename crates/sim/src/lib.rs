@@ -26,3 +26,6 @@ pub use solo::{Observer, Order, SentTraffic, Solo, Stalls};
 pub use sort::sort_by_key;
 pub use wheel::{Entry, Wheel};
 pub use world::{Disk, NodeEvent, ProcessStart, Traffic, World, id, name};
+
+/// The number of nodes prefetched together: about as many loads as a CPU keeps in flight.
+const PREFETCH_GROUP: usize = 16;

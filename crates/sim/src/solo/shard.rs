@@ -2,6 +2,7 @@ use super::alarms::Alarms;
 use super::effect_sink::{self, EffectSink, Piggyback, To};
 use super::meter::Meter;
 use super::{Common, Observer, Stalls};
+use crate::PREFETCH_GROUP;
 use crate::crash_mid_send::CrashMidSend;
 use crate::links::Uplink;
 use crate::overlay::Overlay;
@@ -12,9 +13,6 @@ use bruit_proto::{
 };
 use smallvec::SmallVec;
 use std::ops::Range;
-
-/// The number of nodes prefetched together: about as many loads as a CPU keeps in flight.
-const PREFETCH_GROUP: usize = 16;
 
 /// The messages sent to one peer in one turn.
 pub(super) type Packet<M> = SmallVec<[M; 1]>;
