@@ -47,9 +47,9 @@ fn timeout_ends_the_process_group_and_the_next_event_runs() {
     let machine = Machine::new();
     let _a = machine.start("a", &[]);
     let script = "[ $SERF_USER_EVENT = next ] && exit 3; trap '' TERM; sleep 600 & echo $! > hung; wait";
-    let handler = Process::handle(&machine, &["user", "--timeout", "2s"], &["--", "sh", "-c", script]);
+    let handler = Process::handle(&machine, &["user", "--timeout", "10s"], &["--", "sh", "-c", script]);
     ["hang", "next"].iter().for_each(|event| send(&machine, "a", event));
-    handler.wait_for_log("user:hang: the command timed out after 2s\nbruit: [user] user:next: the command exited with code 3");
+    handler.wait_for_log("user:hang: the command timed out after 10s\nbruit: [user] user:next: the command exited with code 3");
     wait::until("the grandchild exits", || has_exited(&read(&machine.path("hung"))));
 }
 

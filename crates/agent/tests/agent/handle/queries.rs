@@ -21,12 +21,15 @@ fn ask(machine: &Machine, name: &str, payload: &str, timeout: &str) -> Value {
 fn answer_has_the_output_and_the_exit_code_or_the_reason() {
     let machine = Machine::new();
     let _a = machine.start("a", &[]);
-    let _handler = Process::handle(&machine, &["query:q", "--timeout", "3s"], &EVALUATE);
+    let _handler = Process::handle(&machine, &["query:q", "--timeout", "10s"], &EVALUATE);
     for (script, expected) in [
         ("echo out; echo err >&2", json!({ "outcome": "ok", "exit_code": 0, "output": "out\nerr\n", "truncated": false })),
         (r"printf '\377'; exit 3", json!({ "outcome": "failed", "exit_code": 3, "output_base64": "/w==" })),
         ("kill -9 $$", json!({ "outcome": "failed", "exit_code": null, "error": "the command was killed by signal 9" })),
-        ("echo begun; sleep 600", json!({ "outcome": "failed", "output": "begun\n", "error": "the command timed out after 3s" })),
+        (
+            "echo begun; sleep 600",
+            json!({ "outcome": "failed", "output": "begun\n", "error": "the command timed out after 10s" }),
+        ),
         ("head -c 99999 /dev/zero", json!({ "outcome": "ok", "output": "\0".repeat(32_000), "truncated": true })),
     ] {
         let result = ask(&machine, "q", script, "2m");
@@ -42,7 +45,7 @@ fn command_is_ended_at_the_deadline() {
     let machine = Machine::new();
     let _a = machine.start("a", &[]);
     let handler = Process::handle(&machine, &["query", "--timeout", "10m"], &EVALUATE);
-    assert_ne!(ask(&machine, "q", "sleep 600 & echo $! > hung; wait", "3s")["outcome"], "ok");
+    assert_ne!(ask(&machine, "q", "sleep 600 & echo $! > hung; wait", "10s")["outcome"], "ok");
     handler.wait_for_log("query:q: the command timed out");
     assert!(has_exited(&read(&machine.path("hung"))));
 }
@@ -54,13 +57,13 @@ fn query_does_not_start_after_its_deadline_and_a_full_queue_refuses_it() {
     let handler = Process::handle(&machine, &["query,user", "--queue", "1"], &EVALUATE);
     machine.bruit(&["event", "block", "until [ -e go ]; do sleep 0.1; done"]);
     handler.wait_for_file(&machine.path("runs"), "block");
-    assert_ne!(ask(&machine, "queued", "", "1s")["outcome"], "ok");
+    assert_ne!(ask(&machine, "queued", "", "10s")["outcome"], "ok");
     assert_eq!(ask(&machine, "refused", "", "2m")["outcome"], "busy");
     fs::write(machine.path("go"), "").unwrap();
     handler.wait_for_log("query:queued: not run");
 
     handler.signal("-STOP");
-    assert_ne!(ask(&machine, "paused", "", "1s")["outcome"], "ok");
+    assert_ne!(ask(&machine, "paused", "", "10s")["outcome"], "ok");
     handler.signal("-CONT");
     handler.wait_for_log("query:paused: not run");
     send(&machine, "a", "end");

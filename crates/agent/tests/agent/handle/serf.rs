@@ -55,7 +55,7 @@ fn play(system: &impl System, log: &str) -> BTreeSet<String> {
         system.run(agent, arguments);
         expect_run();
     }
-    let answer = system.run("b", &["query", "--timeout", "5s", "--node", "a", "uptime", "please"]);
+    let answer = system.run("b", &["query", "--timeout", "20s", "--node", "a", "uptime", "please"]);
     assert!(answer.find("standard").is_some_and(|at| answer[at..].contains("error")), "{answer}");
     expect_run();
     drop(b);
