@@ -157,6 +157,7 @@ test("unusual keys can be opened and edited, and markup stays text", async () =>
   const page = await browser.visit(url({}));
   for (const key of keys) {
     await page.getByRole("searchbox").fill(key);
+    await untilEqual(() => new URLSearchParams(new URL(page.url()).hash.split("?")[1]).get("prefix"), key);
     await page.locator(`tr[data-id=${JSON.stringify(key)}] a:not(.folder)`).click();
     await untilEqual(() => page.textContent(".stored-value"), `<script>alert(1)</script>${key}`);
     assert.equal(await page.locator("main :is(img, script)").count(), 0);

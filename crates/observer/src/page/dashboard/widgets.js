@@ -96,7 +96,8 @@ export class SearchField {
       this.#cancel();
       this.#timer = window.setTimeout(apply, TYPING_PAUSE_MS);
     });
-    this.element.addEventListener("change", () => this.#timer && apply());
+    // Not on `change`, which also fires when a click on a row begins, and would replace that row before the click ends.
+    this.element.addEventListener("keydown", ({ key }) => key === "Enter" && this.#timer && apply());
   }
 
   /** @param {string} text The value in the URL, after a navigation. */
