@@ -21,7 +21,7 @@ pub fn decode(name: &str, text: Option<&str>, base64: Option<&str>) -> Result<Ve
     match (text, base64) {
         (text, None) => Ok(text.unwrap_or_default().into()),
         (None, Some(encoded)) => from_base64(encoded).map_err(|e| format!("{name}_base64: {e}")),
-        (Some(_), Some(_)) => Err(format!("specify either `{name}` or `{name}_base64`, not both")),
+        (Some(_), Some(_)) => Err(format!("`{name}` and `{name}_base64` are mutually exclusive")),
     }
 }
 

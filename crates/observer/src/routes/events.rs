@@ -14,11 +14,8 @@ const MAX_WAIT_MS: u64 = 55_000;
 
 pub(crate) async fn broadcast(At(node): At, body: Body) -> JsonResult<SentEvent> {
     let request: NewEvent = body_json(&body)?;
-    let payload = match (request.payload, request.payload_base64) {
-        (Some(_), Some(_)) => return Err(Problem::bad_request("`payload` and `payload_base64` are mutually exclusive")),
-        (text, None) => text.unwrap_or_default().into_bytes(),
-        (None, Some(text)) => bytes::from_base64(&text).map_err(|e| Problem::bad_request(format!("payload_base64: {e}")))?,
-    };
+    let payload =
+        bytes::decode("payload", request.payload.as_deref(), request.payload_base64.as_deref()).map_err(Problem::bad_request)?;
     let mut group = Filter::parse(request.to.iter().map(String::as_str)).map_err(|e| Problem::bad_request(e.to_string()))?;
     if let Some(glob) = &request.node {
         group = group.node(glob).map_err(|e| Problem::bad_request(e.to_string()))?;
