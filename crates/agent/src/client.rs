@@ -47,6 +47,9 @@ const MAX_INPUT: u64 = 64 << 10;
 /// The error message for an agent that exits during a response.
 const AGENT_STOPPED: &str = "the agent has stopped";
 
+/// The error message for an agent that lacks a route or a field that a command needs.
+const AGENT_TOO_OLD: &str = "the agent runs an older version: restart it with this binary";
+
 /// The path of the health report.
 const HEALTH_PATH: &str = "/v1/health";
 
@@ -317,9 +320,9 @@ fn error_response(reply: &Reply) -> Failure {
     };
     // The client only uses routes that an agent of the same version has.
     let is_unknown_route = status == 405 || cause == ProblemCode::NoSuchRoute;
-    let hint = if is_unknown_route { "; the agent runs an older version: restart it with this binary" } else { "" };
+    let hint = if is_unknown_route { format!("; {AGENT_TOO_OLD}") } else { String::new() };
     let detail = if detail.is_empty() { format!("the agent returned HTTP {status}") } else { detail };
-    Failure::new(code, detail + hint)
+    Failure::new(code, detail + &hint)
 }
 
 /// Decodes an event of `/v1/stream`. A kind from a newer agent may use a field for another type, so only its name is kept then.

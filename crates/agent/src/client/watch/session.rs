@@ -1,7 +1,7 @@
 //! Requests to one process of an agent.
 
 use crate::client::http::EventStream;
-use crate::client::{Failure, HEALTH_PATH, Request, find};
+use crate::client::{AGENT_TOO_OLD, Failure, HEALTH_PATH, Request, find};
 use bruit_api::health::Health;
 use bruit_api::membership::MembershipMode;
 use bruit_api::process::Info;
@@ -29,7 +29,7 @@ impl<'a> Session<'a> {
             return Err(Failure::new(Failure::CONFLICT, why));
         }
         if get::<Health>(agent, HEALTH_PATH).await?.synced.is_none() {
-            return Err(Failure::new(Failure::CONFLICT, "the agent runs an older version: restart it with this binary"));
+            return Err(Failure::new(Failure::CONFLICT, AGENT_TOO_OLD));
         }
         Ok(Session { agent, process: (info.pid, info.started_ms) })
     }
