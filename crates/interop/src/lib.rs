@@ -1,0 +1,1 @@
+//! A read-only client for the gossip protocols of Cassandra, Serf and Consul.
