@@ -2,23 +2,25 @@
 
 mod aggregate;
 mod bench;
+mod decode;
+mod demo;
+mod event;
 mod handle;
 mod help;
+mod keys;
 mod kv;
 mod lab;
 mod members;
 mod query;
 mod ring;
+mod state;
 mod wait;
 mod watch;
 
-use bruit::Membership;
-use bruit_daemon::settings::{AgentOptions, Dissemination};
+use bruit_daemon::settings::AgentOptions;
 use bruit_lab::experiment::Share;
-use clap::builder::NonEmptyStringValueParser;
-use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use std::path::PathBuf;
-use std::time::Duration;
 
 pub(crate) use aggregate::{AggregateCommand, FilterOptions, QueryOptions};
 pub(crate) use bench::{
@@ -26,7 +28,11 @@ pub(crate) use bench::{
     NetworkOptions, OverlayBenchOptions, QueryBenchOptions, RequestsOptions, RingBenchOptions, ScaleOptions, SerfOptions,
     StackOptions, StateDetector, StateOptions,
 };
+pub(crate) use decode::DecodeOptions;
+pub(crate) use demo::DemoOptions;
+pub(crate) use event::{EventCommand, EventOptions};
 pub(crate) use handle::{EventFilter, HandleOptions, MAX_QUEUE, MemberEvent};
+pub(crate) use keys::Keys;
 pub(crate) use kv::{AckOptions, KvCommand, WriteOptions};
 pub(crate) use lab::{
     ArticleOptions, CheckOptions, CompareOptions, Compared, Detector, DetectorOptions, Environment, Lab, LabRun, PaperOptions,
@@ -35,6 +41,7 @@ pub(crate) use lab::{
 pub(crate) use members::MemberFilter;
 pub(crate) use query::QueryCommand;
 pub(crate) use ring::RingCommand;
+pub(crate) use state::StateCommand;
 pub(crate) use wait::{WaitOptions, positive_duration};
 pub(crate) use watch::{WatchCommand, WatchOptions};
 
@@ -321,123 +328,6 @@ pub(crate) enum Client {
     },
 }
 
-/// The arguments for sending an event.
-#[derive(Args, Debug)]
-pub(crate) struct EventOptions {
-    /// The event's name.
-    #[arg(required = true)]
-    pub(crate) name: Option<String>,
-    /// The payload, or `-` to read it from standard input. Put `--` before a payload that starts with a dash, unless it is a
-    /// negative number.
-    pub(crate) payload: Option<String>,
-    /// Send only to members with this tag. If repeated, all must match. `*` matches any text.
-    #[arg(long = "tag", value_name = "K=GLOB")]
-    pub(crate) tags: Vec<String>,
-    /// Send only to members whose name matches. `*` matches any text, `?` one character.
-    #[arg(long, value_name = "GLOB")]
-    pub(crate) node: Option<String>,
-    /// Wait until this many of the addressed members have received the event: all, a number, or a percentage such as 90%.
-    #[arg(long, value_name = "all|N|P%")]
-    pub(crate) wait: Option<bruit::Coverage>,
-    /// The timeout for --wait.
-    #[arg(long, value_name = "TIME", default_value = "10s", value_parser = humantime::parse_duration, requires = "wait")]
-    pub(crate) timeout: Duration,
-}
-
-/// The subcommands of `bruit event`.
-#[derive(Debug, Subcommand)]
-pub(crate) enum EventCommand {
-    /// List recent events.
-    ///
-    /// The STATE column shows the agent's state for each event: S for susceptible (not received), I for infective (still being
-    /// forwarded), R for removed (no longer forwarded).
-    Ls {
-        /// Draw the dissemination tree of this event, or of the newest one. This queries all members.
-        #[arg(long, value_name = "ID", num_args = 0..=1)]
-        tree: Option<Option<String>>,
-    },
-}
-
-/// The subcommands of `bruit state`. A key without a namespace belongs to the agent; a key with one is shared by the cluster.
-#[derive(Debug, Subcommand)]
-pub(crate) enum StateCommand {
-    /// Set one of the agent's keys, or a shared key.
-    Set {
-        /// A key of this agent, such as `load`, or a shared key with its namespace, such as `bucket/n_val`.
-        #[arg(value_name = "[NS/]KEY")]
-        key: String,
-        /// The value. Put `--` before a value that starts with a dash, unless it is a negative number.
-        value: String,
-    },
-    /// Remove keys from all nodes.
-    ///
-    /// Exits 6 if a key does not exist, and 7 if another agent wrote it and must remove it first.
-    Rm {
-        /// Keys of this agent, such as `load`, or shared keys with their namespace, such as `bucket/n_val`.
-        #[arg(value_name = "[NS/]KEY", required = true)]
-        keys: Vec<String>,
-    },
-    /// Print the value of a key.
-    ///
-    /// Exits 6 if the key does not exist.
-    Get {
-        /// A node's key, such as `load`, or a shared key with its namespace, such as `bucket/n_val`.
-        #[arg(value_name = "[NS/]KEY", value_parser = NonEmptyStringValueParser::new())]
-        key: String,
-        /// The node that publishes the key. The default is the agent.
-        #[arg(long, value_name = "NAME")]
-        node: Option<String>,
-    },
-    /// List every node's keys.
-    ///
-    /// A shared key is listed under the node that wrote it last.
-    Ls {
-        /// Show only this node.
-        node: Option<String>,
-        /// Show each node's phi and SWIM status instead. Exits 7 if heartbeats are disabled.
-        #[arg(long)]
-        phi: bool,
-    },
-    /// Rebuild a corrupted namespace from peers.
-    ///
-    /// Discards the local copy of what other nodes wrote in the namespace, and fetches it again at a limited rate. Values that
-    /// violate their schema are rejected. Exits 6 if the namespace has no writers, and 8 if the transfer stalls.
-    Reset {
-        /// The namespace, such as `bucket` for the key `bucket/n_val`.
-        #[arg(value_name = "NS")]
-        namespace: String,
-        /// Confirm that the local copy is discarded before it is fetched from peers.
-        #[arg(long, required = true)]
-        from_peers: bool,
-    },
-    /// Stream changes to keys until interrupted.
-    Watch,
-    /// Show the last gossip exchange that the agent initiated.
-    ///
-    /// Prints the SYN, ACK and ACK2 messages, with digests as node:generation:version.
-    Trace,
-}
-
-/// The subcommands of `bruit keys`. Keys are listed by id, never by their secret bytes.
-#[derive(Debug, Subcommand)]
-pub(crate) enum Keys {
-    /// Generate an encryption key.
-    ///
-    /// Prints the key, or writes it to a new file that only its owner can read.
-    Generate {
-        /// The file to create. It must not exist.
-        #[arg(long, value_name = "FILE")]
-        out: Option<PathBuf>,
-    },
-    /// List the ids of the keys in a file, or of the agent's keys.
-    ///
-    /// The first key encrypts; any key can decrypt.
-    Ls {
-        /// The key file. Without it, the running agent is queried.
-        file: Option<PathBuf>,
-    },
-}
-
 /// The subcommands of `bruit config`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Config {
@@ -457,80 +347,12 @@ pub(crate) enum Config {
     },
 }
 
-/// The membership mode of the demo's nodes.
-#[derive(Clone, Copy, Debug, ValueEnum)]
-pub(crate) enum DemoMembership {
-    Full,
-    Partial,
-}
-
-impl From<DemoMembership> for Membership {
-    fn from(mode: DemoMembership) -> Membership {
-        match mode {
-            DemoMembership::Full => Membership::Full,
-            DemoMembership::Partial => Membership::Partial,
-        }
-    }
-}
-
-#[derive(Args, Debug)]
-pub(crate) struct DemoOptions {
-    /// The number of nodes.
-    #[arg(long, default_value_t = 24, value_parser = clap::value_parser!(u16).range(3..=256))]
-    pub(crate) nodes: u16,
-    /// Play the scenes and print one line for each. Exits 1 if a scene exceeds its time limit.
-    #[arg(long)]
-    pub(crate) script: bool,
-    /// Skip the scenes and start in interactive mode.
-    #[arg(long, conflicts_with = "script")]
-    pub(crate) play: bool,
-    /// The address of the web page. On a terminal, the default is a free port on 127.0.0.1. Without a terminal, the page is
-    /// served only if this is given, and the demo then runs until interrupted.
-    #[arg(long, value_name = "HOST:PORT", conflicts_with = "script")]
-    pub(crate) http: Option<String>,
-    /// The dissemination protocol for events.
-    #[arg(long, value_enum, default_value = "backlog")]
-    pub(crate) spread: Dissemination,
-    /// Whether each node tracks all members or only a few neighbours.
-    #[arg(long, value_enum, default_value = "full")]
-    pub(crate) membership: DemoMembership,
-    /// Enable the hash ring. The page shows how its slots move.
-    #[arg(long, conflicts_with = "membership")]
-    pub(crate) ring: bool,
-    /// The first node's port. The other nodes use the following ports. By default, free ports are chosen.
-    #[arg(long)]
-    pub(crate) port: Option<u16>,
-}
-
-#[derive(Args, Debug)]
-pub(crate) struct DecodeOptions {
-    /// A pcap or pcapng file, or text with one datagram per line in hex. `-` reads standard input.
-    #[arg(default_value = "-")]
-    pub(crate) file: PathBuf,
-    /// The cluster's key file, for decryption. Without it, only the headers of encrypted packets are shown.
-    #[arg(long, value_name = "FILE")]
-    pub(crate) key_file: Option<PathBuf>,
-    /// The cluster's label.
-    #[arg(long, default_value = "")]
-    pub(crate) label: String,
-    /// A receiver's session id in hex, to decrypt packets sent to it. Sessions that send in the capture are found automatically.
-    #[arg(long, value_name = "HEX", value_parser = hex_u64)]
-    pub(crate) session: Vec<u64>,
-    /// A node name to show in place of its id. Names that occur in the capture are found automatically.
-    #[arg(long, value_name = "NAME")]
-    pub(crate) node: Vec<String>,
-}
-
 /// Parts per million.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Ppm(pub(crate) u32);
 
 pub(crate) fn percent(text: &str) -> Result<Ppm, String> {
     text.parse().map(|Share(ppm)| Ppm(ppm))
-}
-
-fn hex_u64(text: &str) -> Result<u64, String> {
-    u64::from_str_radix(text, 16).map_err(|_| "expected up to 16 hexadecimal digits".into())
 }
 
 fn seed(text: &str) -> Result<u64, String> {
