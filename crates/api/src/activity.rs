@@ -255,6 +255,7 @@ pub struct Estimate {
 pub(crate) fn operations() -> Vec<Operation> {
     vec![
         Operation::new("get", "/v1/stream")
+            .scope("read")
             .summary(
                 "Stream cluster activity as server-sent events. Ids have the form `session.number`, and a stream starts with \
                  the id of its position. A gap is reported as a `lagged` event.",

@@ -151,10 +151,12 @@ pub struct Gauge {
 pub(crate) fn operations() -> Vec<Operation> {
     vec![
         Operation::new("get", "/v1/aggregates")
+            .scope("read")
             .summary("List the gauges in the cluster, each with the number of nodes that have it.")
             .query::<GaugesQuery>()
             .json::<Gauges>("The gauges."),
         Operation::new("get", "/v1/aggregates/{name}")
+            .scope("read")
             .summary(
                 "Aggregate a gauge across the cluster. Fails with the problem `unknown-number` if all members respond and none \
                  has the gauge.",
@@ -164,6 +166,7 @@ pub(crate) fn operations() -> Vec<Operation> {
             .query::<GaugesQuery>()
             .json::<Summary>("The aggregate."),
         Operation::new("put", "/v1/aggregates/{name}")
+            .scope("write:state")
             .summary(
                 "Set a gauge on the local node until the agent exits. Fails with the problem `refused-number` or \
                  `against-schema` if the value is not accepted.",
@@ -172,10 +175,12 @@ pub(crate) fn operations() -> Vec<Operation> {
             .body::<NewGauge>()
             .json::<Gauge>("The gauge and its new value."),
         Operation::new("delete", "/v1/aggregates/{name}")
+            .scope("write:state")
             .summary("Remove a gauge from the local node. Fails with the problem `unknown-number` if it is not set.")
             .path("name", "The gauge's name.")
             .json::<Gauge>("The removed gauge."),
         Operation::new("get", "/v1/aggregates/{name}/stream")
+            .scope("read")
             .summary("Stream the aggregate of a gauge once per second, as server-sent events, until the client disconnects.")
             .path("name", "The gauge's name.")
             .query::<FunctionQuery>()

@@ -105,35 +105,43 @@ pub struct SceneResult {
 pub(crate) fn operations() -> Vec<Operation> {
     vec![
         Operation::new("post", "/v1/demo/kill")
+            .scope("admin")
             .summary("Demo only: kill a node, like `kill -9`.")
             .body::<NodeRequest>()
             .json::<Done>("The action was applied."),
         Operation::new("post", "/v1/demo/pause")
+            .scope("admin")
             .summary("Demo only: pause a node, like SIGSTOP.")
             .body::<NodeRequest>()
             .json::<Done>("The action was applied."),
         Operation::new("post", "/v1/demo/resume")
+            .scope("admin")
             .summary("Demo only: resume a paused node, like SIGCONT.")
             .body::<NodeRequest>()
             .json::<Done>("The action was applied."),
         Operation::new("post", "/v1/demo/restart")
+            .scope("admin")
             .summary("Demo only: restart a node as a new process.")
             .body::<NodeRequest>()
             .json::<Done>("The action was applied."),
         Operation::new("post", "/v1/demo/cut")
+            .scope("admin")
             .summary(
                 "Demo only: partition these nodes from all others, in both directions or only for inbound or outbound traffic.",
             )
             .body::<Partition>()
             .json::<Done>("The action was applied."),
         Operation::new("post", "/v1/demo/heal")
+            .scope("admin")
             .summary("Demo only: heal all partitions.")
             .json::<Done>("The action was applied."),
         Operation::new("post", "/v1/demo/loss")
+            .scope("admin")
             .summary("Demo only: drop this percentage of all datagrams.")
             .body::<Loss>()
             .json::<Done>("The action was applied."),
         Operation::new("get", "/v1/scenes")
+            .scope("read")
             .summary("Demo only: list the results of the scenes played so far, in order.")
             .json::<Vec<SceneResult>>("The scenes."),
     ]

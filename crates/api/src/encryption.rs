@@ -29,6 +29,7 @@ pub struct Keys {
 pub(crate) fn operations() -> Vec<Operation> {
     vec![
         Operation::new("get", "/v1/keys")
+            .scope("read")
             .summary("List the ids of the encryption keys in use.")
             .json::<Keys>("The encryption mode and the key ids. The first key encrypts."),
     ]

@@ -146,12 +146,14 @@ pub struct Branch {
 pub(crate) fn operations() -> Vec<Operation> {
     vec![
         Operation::new("get", "/v1/events")
+            .scope("read")
             .summary(
                 "List the agent's recent events with their dissemination state, oldest first. Events that it is known to be \
                  missing come last and have no name.",
             )
             .json::<Vec<RecentEvent>>("The events."),
         Operation::new("post", "/v1/events")
+            .scope("execute:events")
             .summary("Broadcast a user event to all members or to a filtered group. With `wait`, wait for acknowledgements.")
             .query::<crate::observer::AtQuery>()
             .body::<NewEvent>()
@@ -164,6 +166,7 @@ pub(crate) fn operations() -> Vec<Operation> {
                  highest rate at which delivery is assured. `Retry-After` gives the time to wait.",
             ),
         Operation::new("get", "/v1/events/tree")
+            .scope("read")
             .summary(
                 "Trace how an event spread, by querying each live member for the node from which it received the event. Takes \
                  at most twenty seconds.",

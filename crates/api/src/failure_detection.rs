@@ -144,12 +144,14 @@ pub struct SuspicionEnd {
 pub(crate) fn operations() -> Vec<Operation> {
     vec![
         Operation::new("get", "/v1/members/{name}/why")
+            .scope("read")
             .summary(
                 "Explain a member's status: its last suspicion as this agent observed it, or how it died or left without one.",
             )
             .path("name", "The member's name.")
             .json::<Explanation>("The member's status and its last suspicion."),
         Operation::new("post", "/v1/members/{name}/ping")
+            .scope("execute")
             .summary(
                 "Ping a member directly, without affecting failure detection. Fails with the problem `silent` if it does not \
                  respond.",
@@ -157,6 +159,7 @@ pub(crate) fn operations() -> Vec<Operation> {
             .path("name", "The member's name.")
             .json::<Pong>("The member responded."),
         Operation::new("post", "/v1/reachability")
+            .scope("execute")
             .summary("Ping every live member directly. A member counts as silent after three unanswered pings.")
             .json::<Reachability>("The members that did not respond, and round-trip statistics."),
     ]

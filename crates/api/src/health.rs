@@ -71,11 +71,16 @@ pub struct ReadyQuery {
 #[cfg(test)]
 pub(crate) fn operations() -> Vec<Operation> {
     vec![
-        Operation::new("get", "/v1/health").summary("Run the agent's health checks.").json::<Health>("The result of each check."),
+        Operation::new("get", "/v1/health")
+            .scope("read")
+            .summary("Run the agent's health checks.")
+            .json::<Health>("The result of each check."),
         Operation::new("get", "/livez")
+            .public()
             .summary("Liveness probe: passes if the node's task is responsive.")
             .raw("text/plain", "The agent is live."),
         Operation::new("get", "/readyz")
+            .public()
             .summary(
                 "Readiness probe: passes if the agent is not leaving, has its key-value data, and either is in contact with \
                  another member or has no seed that resolves to another node.",

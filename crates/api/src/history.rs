@@ -36,6 +36,7 @@ pub struct HistoryEntry {
 pub(crate) fn operations() -> Vec<Operation> {
     vec![
         Operation::new("get", "/v1/history")
+            .scope("read")
             .summary(
                 "List the joins, leaves and force-leaves that operators have requested, oldest first. The history is \
                  replicated to all agents.",

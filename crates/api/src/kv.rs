@@ -389,10 +389,12 @@ impl WatchEvent {
 pub(crate) fn operations() -> Vec<Operation> {
     vec![
         Operation::new("get", "/v1/kv")
+            .scope("read")
             .summary("List one page of keys and their values, in byte order. A page may be short; continue until one is empty.")
             .query::<ListQuery>()
             .json::<Page>("A page of entries. An empty page marks the end."),
         Operation::new("post", "/v1/kv")
+            .scope_per_key()
             .summary(
                 "Apply a batch atomically on this node: at most 1,000 changes with 1 MiB of values in total. `ack` and `wait` \
                  may be in the query or the body.",
@@ -401,6 +403,7 @@ pub(crate) fn operations() -> Vec<Operation> {
             .body::<Batch>()
             .json::<Written>("The new version, and the number of replicas that stored the write."),
         Operation::new("delete", "/v1/kv")
+            .scope_per_key()
             .summary(
                 "Delete the keys under a prefix, in atomic batches of up to 1,000. `ack` and `wait` apply to each batch. After \
                  an error, including 504 `timeout` when there are too many keys for one request, repeat the request to delete \
@@ -410,6 +413,7 @@ pub(crate) fn operations() -> Vec<Operation> {
             .query::<AckQuery>()
             .json::<Deleted>("How many keys were deleted."),
         Operation::new("get", "/v1/kv/{key}")
+            .scope("read")
             .summary("Get the value of a key. Its version is returned as the ETag.")
             .path("key", "The key. Slashes need not be escaped.")
             .query::<GetQuery>()
@@ -425,6 +429,7 @@ pub(crate) fn operations() -> Vec<Operation> {
             .json::<Entry>("The value.")
             .empty_response(304, "The key's version matches If-None-Match."),
         Operation::new("put", "/v1/kv/{key}")
+            .scope_per_key()
             .summary("Set a key to the request body, which may be up to 1 MiB.")
             .path("key", "The key. Slashes need not be escaped.")
             .query::<TtlQuery>()
@@ -440,6 +445,7 @@ pub(crate) fn operations() -> Vec<Operation> {
             .raw_body("application/octet-stream")
             .json::<Written>("The new version, and the number of replicas that stored the write."),
         Operation::new("delete", "/v1/kv/{key}")
+            .scope_per_key()
             .summary("Delete a key. A key without a value is a 404, regardless of preconditions.")
             .path("key", "The key. Slashes need not be escaped.")
             .query::<AckQuery>()
@@ -453,9 +459,11 @@ pub(crate) fn operations() -> Vec<Operation> {
             )
             .json::<Written>("The version of the delete, and the number of replicas that stored it."),
         Operation::new("get", "/v1/database")
+            .scope("read")
             .summary("Get the status of the local replica: its sync state, size and unsaved changes, and the other replicas.")
             .json::<ReplicaStatus>("The status of the local replica."),
         Operation::new("get", "/v1/database/stream")
+            .scope("read")
             .summary(
                 "Watch keys for changes, as server-sent events whose ids are cursors. Like any read, returns 503 on a node \
                  that is not synced.",
@@ -463,6 +471,7 @@ pub(crate) fn operations() -> Vec<Operation> {
             .query::<WatchQuery>()
             .stream::<WatchEvent>(),
         Operation::new("post", "/v1/database/merge")
+            .scope("admin")
             .summary(
                 "Merge this database with the independently created databases of other members, or accept an incomplete copy \
                  as complete. Fails with the problem `nothing-to-merge` if neither applies.",

@@ -15,6 +15,7 @@
 #[macro_use]
 mod keywords;
 
+pub mod access;
 pub mod activity;
 pub mod aggregate;
 pub mod bytes;

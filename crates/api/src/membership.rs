@@ -181,21 +181,26 @@ pub struct ForcedLeave {
 pub(crate) fn operations() -> Vec<Operation> {
     vec![
         Operation::new("get", "/v1/members")
+            .scope("read")
             .summary("List all known members, sorted by name.")
             .query::<MembersQuery>()
             .json::<Vec<Member>>("The members."),
         Operation::new("get", "/v1/peers")
+            .scope("read")
             .summary("Get the partial view of an agent that uses partial membership. Returns 409 under full membership.")
             .json::<Peers>("The active and passive views."),
         Operation::new("get", "/v1/members/{name}")
+            .scope("read")
             .summary("Get one member.")
             .path("name", "The member's name.")
             .json::<Member>("The member."),
         Operation::new("post", "/v1/join")
+            .scope("admin")
             .summary("Join a cluster through the given seeds.")
             .body::<Join>()
             .json::<Joined>("The agent has received the member list from the first seed to respond."),
         Operation::new("post", "/v1/leave")
+            .scope("admin")
             .summary(
                 "Hand over key-value data, leave the cluster gracefully and exit. If no other replica confirms the data, the \
                  request fails with the problem `not-safe` and the agent keeps running.",
@@ -204,6 +209,7 @@ pub(crate) fn operations() -> Vec<Operation> {
             .optional_body::<Leave>()
             .json::<Left>("The agent has left."),
         Operation::new("post", "/v1/force-leave")
+            .scope("admin")
             .summary(
                 "Mark a failed member as left. Unless forced, returns 409 if the member responds to a ping, because it would \
                  refute the change.",

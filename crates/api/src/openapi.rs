@@ -111,7 +111,14 @@ fn document() -> Value {
                             address.",
         }],
         "paths": paths,
-        "components": { "schemas": generators.into_components() },
+        "components": {
+            "schemas": generators.into_components(),
+            "securitySchemes": { "bearer": {
+                "type": "http",
+                "scheme": "bearer",
+                "description": "Required on `--http` once tokens are configured. Each operation names the scope that it needs.",
+            } },
+        },
     })
 }
 

@@ -139,28 +139,35 @@ struct Setting {
 pub(crate) fn operations() -> Vec<Operation> {
     vec![
         Operation::new("get", "/v1/info")
+            .scope("read")
             .summary("Get information about the agent.")
             .json::<Info>("The agent's identity, addresses and member counts."),
         Operation::new("get", "/v1/access")
+            .public()
             .summary("Get whether this listener accepts changes. A TCP listener on a non-loopback address is read-only.")
             .json::<Access>("The caller's permissions."),
         Operation::new("get", "/v1/config")
+            .scope("admin")
             .summary("Get the settings in effect, each with its origin.")
             .json::<Config>("The settings."),
         Operation::new("post", "/v1/reload")
+            .scope("admin")
             .summary(
                 "Reload the settings. If any is invalid, none are applied and the request fails with the problem `bad-config`.",
             )
             .json::<Reloaded>("The settings that changed."),
-        Operation::new("get", "/v1/log").summary("Get the log filter.").json::<LogFilter>("The filter."),
+        Operation::new("get", "/v1/log").scope("read").summary("Get the log filter.").json::<LogFilter>("The filter."),
         Operation::new("put", "/v1/log")
+            .scope("admin")
             .summary("Change the log filter, until the `log` setting changes or the agent restarts.")
             .body::<NewLogFilter>()
             .json::<LogFilter>("The filter."),
         Operation::new("get", "/v1/openapi.json")
+            .public()
             .summary("Get this OpenAPI document.")
             .json::<serde_json::Map<String, serde_json::Value>>("OpenAPI 3.1."),
         Operation::new("get", "/metrics")
+            .scope("read")
             .summary("Get metrics in the Prometheus text format.")
             .raw("text/plain", "The metrics, in base units."),
     ]

@@ -293,6 +293,7 @@ pub(crate) fn operations() -> Vec<Operation> {
     const UNKNOWN: &str = "`unknown-query`: the query has expired, was answered, or its handler has disconnected.";
     vec![
         Operation::new("post", "/v1/queries")
+            .scope("execute:queries")
             .summary(
                 "Run a query on the selected members, and stream their results as server-sent events. Closing the connection \
                  cancels the query for the members that have not started it.",
@@ -301,6 +302,7 @@ pub(crate) fn operations() -> Vec<Operation> {
             .stream::<QueryEvent>()
             .problem(404, "`unknown-member`: no live member matches the selection."),
         Operation::new("post", "/v1/query-handlers")
+            .scope("execute:queries")
             .summary(
                 "Register a handler for as long as the connection is open, and stream its queries as server-sent events. When \
                  the connection closes, its unanswered queries fail.",
@@ -308,12 +310,14 @@ pub(crate) fn operations() -> Vec<Operation> {
             .body::<NewHandler>()
             .stream::<HandlerEvent>(),
         Operation::new("post", "/v1/queries/{id}/claim")
+            .scope("execute:queries")
             .summary("Claim a query immediately before starting it. This succeeds only once, and only before the deadline.")
             .path("id", "The id from the handler's stream.")
             .json::<Claim>("The handler may start the query.")
             .problem(404, UNKNOWN)
             .problem(409, "`already-claimed`: the query must not be started again."),
         Operation::new("post", "/v1/queries/{id}/answer")
+            .scope("execute:queries")
             .summary("Answer a query, or refuse one that was not claimed.")
             .path("id", "The id from the handler's stream.")
             .body::<Answer>()

@@ -190,6 +190,7 @@ pub struct StatusChanged {
 pub(crate) fn operations() -> Vec<Operation> {
     vec![
         Operation::new("get", "/v1/ring")
+            .scope("read")
             .summary(
                 "List the members of the consistent hash ring. Fails with the problem `no-ring` if this agent is not one of \
                  them.",
@@ -198,10 +199,12 @@ pub(crate) fn operations() -> Vec<Operation> {
             .query::<RingQuery>()
             .json::<Ring>("The ring members, sorted by name."),
         Operation::new("put", "/v1/ring")
+            .scope("admin")
             .summary("Set this agent's ring status.")
             .body::<NewStatus>()
             .json::<StatusChanged>("The member's resulting ring status."),
         Operation::new("post", "/v1/ring/drain")
+            .scope("admin")
             .summary(
                 "Drain a member, which then gives up its slots. Fails with the problem `unknown-member` if it is not a ring \
                  member.",
@@ -209,11 +212,13 @@ pub(crate) fn operations() -> Vec<Operation> {
             .body::<Drain>()
             .json::<StatusChanged>("The member's resulting ring status."),
         Operation::new("get", "/v1/ring/plan")
+            .scope("read")
             .summary("Get the slot moves that will occur when all joining and leaving members complete their transitions.")
             .query::<crate::observer::AtQuery>()
             .query::<PlanQuery>()
             .json::<Plan>("The slot moves, grouped by source and destination."),
         Operation::new("get", "/v1/ring/keys/{key}")
+            .scope("read")
             .summary("Get the owners of a key, primary owner first. Fails with the problem `no-owner` if the ring has no owners.")
             .path("key", "The key: any string, which may contain slashes.")
             .query::<OwnersQuery>()

@@ -200,6 +200,7 @@ pub struct Disagreement {
 pub(crate) fn operations() -> Vec<Operation> {
     vec![
         Operation::new("get", "/v1/state")
+            .scope("read")
             .summary(
                 "List the endpoint state of each node, sorted by name. A shared key is listed under the node that wrote its \
                  latest value.",
@@ -207,26 +208,31 @@ pub(crate) fn operations() -> Vec<Operation> {
             .query::<NodeQuery>()
             .json::<Vec<Endpoint>>("The nodes."),
         Operation::new("get", "/v1/state/keys/{key}")
+            .scope("read")
             .summary("Get the value of a per-node key.")
             .path("key", "The per-node key.")
             .query::<KeyQuery>()
             .json::<StateValue>("The value."),
         Operation::new("put", "/v1/state/keys/{key}")
+            .scope("write:state")
             .summary("Set a per-node key on the local node.")
             .path("key", "The per-node key.")
             .query::<crate::observer::AtQuery>()
             .body::<NewValue>()
             .json::<StateValue>("The value."),
         Operation::new("delete", "/v1/state/keys/{key}")
+            .scope("write:state")
             .summary("Remove a per-node key from the local node. Fails with the problem `unknown-key` if the key is not set.")
             .path("key", "The per-node key.")
             .query::<crate::observer::AtQuery>()
             .json::<Removed>("The removed key."),
         Operation::new("get", "/v1/state/namespaces/{namespace}")
+            .scope("read")
             .summary("Get the local number of keys in a namespace, and the progress of its rebuild.")
             .path("namespace", "The namespace.")
             .json::<Namespace>("The namespace."),
         Operation::new("post", "/v1/state/namespaces/{namespace}")
+            .scope("admin")
             .summary(
                 "Rebuild a namespace: discard the values that other nodes wrote, and fetch them again at a limited rate. \
                  Returns once the rebuild has started.",
@@ -235,11 +241,13 @@ pub(crate) fn operations() -> Vec<Operation> {
             .body::<Reset>()
             .json::<Namespace>("The namespace."),
         Operation::new("get", "/v1/state/namespaces/{namespace}/{key}")
+            .scope("read")
             .summary("Get the latest value of a shared key, and the node that wrote it.")
             .path("namespace", "The namespace.")
             .path("key", "The key.")
             .json::<StateValue>("The value."),
         Operation::new("put", "/v1/state/namespaces/{namespace}/{key}")
+            .scope_per_key()
             .summary("Set a shared key. The last write wins on all nodes.")
             .path("namespace", "The namespace.")
             .path("key", "The key.")
@@ -247,6 +255,7 @@ pub(crate) fn operations() -> Vec<Operation> {
             .body::<NewValue>()
             .json::<StateValue>("The value."),
         Operation::new("delete", "/v1/state/namespaces/{namespace}/{key}")
+            .scope_per_key()
             .summary(
                 "Remove the agent's write of a shared key. Fails with the problem `written-elsewhere` if another agent must \
                  remove its own write first.",
@@ -256,6 +265,7 @@ pub(crate) fn operations() -> Vec<Operation> {
             .query::<crate::observer::AtQuery>()
             .json::<Removed>("The removed key."),
         Operation::new("get", "/v1/phi")
+            .scope("read")
             .summary(
                 "Get the phi accrual value of each remote node, sorted by name, and the recent disagreements between phi and \
                  SWIM. Fails with the problem `no-heartbeats` if the detector is swim.",
@@ -263,6 +273,7 @@ pub(crate) fn operations() -> Vec<Operation> {
             .query::<NodeQuery>()
             .json::<PhiReport>("The state of the phi accrual failure detector."),
         Operation::new("get", "/v1/trace")
+            .scope("read")
             .summary(
                 "Get the last endpoint state exchange that the agent initiated, in node:generation:version notation. Fails \
                  with the problem `no-exchange` if there has been none.",

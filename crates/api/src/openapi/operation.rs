@@ -1,6 +1,7 @@
 //! The description of one route.
 
 use super::{close, narrow};
+use crate::access::{PER_KEY, Scope};
 use crate::problem::ProblemDetails;
 use schemars::generate::SchemaSettings;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
@@ -50,6 +51,23 @@ impl Operation {
     pub(crate) fn new(method: &'static str, path: &'static str) -> Operation {
         let operation = Operation { method, path, steps: Vec::new() };
         operation.response::<ProblemDetails>("default".into(), PROBLEM, "An error, as RFC 9457 problem details.")
+    }
+
+    /// Declares the [`Scope`] that a token needs. Every operation calls this, [`scope_per_key`](Self::scope_per_key) or
+    /// [`public`](Self::public).
+    pub(crate) fn scope(self, scope: &'static str) -> Operation {
+        scope.parse::<Scope>().unwrap_or_else(|why| panic!("{} {}: {why}", self.method, self.path));
+        self.step(move |operation, _| operation["security"] = json!([{ "bearer": [scope] }]))
+    }
+
+    /// Declares that the handler checks each key that it writes against the token's prefixes.
+    pub(crate) fn scope_per_key(self) -> Operation {
+        self.scope(PER_KEY)
+    }
+
+    /// Declares that the route carries no cluster data, and needs no token.
+    pub(crate) fn public(self) -> Operation {
+        self.step(|operation, _| operation["security"] = json!([]))
     }
 
     pub(crate) fn summary(self, summary: &'static str) -> Operation {
@@ -121,6 +139,8 @@ impl Operation {
         let operation = &mut paths[self.path][self.method];
         assert!(operation.is_null(), "{} {} is described twice", self.method, self.path);
         self.steps.into_iter().for_each(|step| step(operation, generators));
+        let remedy = "add `.scope(\"read\")` or another scope to its operation";
+        assert!(operation["security"].is_array(), "{} {} declares no scope: {remedy}", self.method, self.path);
     }
 
     fn text_parameter(self, location: &'static str, name: &'static str, description: &'static str) -> Operation {

@@ -1,0 +1,177 @@
+//! Scopes: what a bearer token may do, and what each route requires.
+//!
+//! A route declares its scope in its feature's `operations`. The declaration becomes the `security` of the operation in
+//! [`OPENAPI`], which is where the agent's router reads it.
+
+use crate::OPENAPI;
+use serde::Deserialize;
+use std::collections::BTreeMap;
+use std::fmt;
+use std::str::FromStr;
+use std::sync::LazyLock;
+
+/// The declaration of a route whose handler checks each key that it writes against the token's prefixes.
+pub(crate) const PER_KEY: &str = "write:kv:{key}";
+
+/// A permission that a token has, or that a request needs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Scope {
+    /// `read`: all cluster data, and the metrics.
+    Read,
+    /// `write`: the three scopes below.
+    Write,
+    /// `write:kv:PREFIX`: the keys that start with the prefix. `write:kv` is the empty prefix.
+    WriteKv(String),
+    /// `write:state`: the agent's own keys of endpoint state, and its gauges.
+    WriteState,
+    /// `write:services`: the agent's services.
+    WriteServices,
+    /// `execute`: the two scopes below, and pings.
+    Execute,
+    /// `execute:events`: sending events.
+    ExecuteEvents,
+    /// `execute:queries`: asking and answering queries.
+    ExecuteQueries,
+    /// `admin`: everything.
+    Admin,
+}
+
+impl Scope {
+    /// Every scope that has no prefix.
+    pub const ALL: [Scope; 9] = [
+        Scope::Read,
+        Scope::Write,
+        Scope::WriteKv(String::new()),
+        Scope::WriteState,
+        Scope::WriteServices,
+        Scope::Execute,
+        Scope::ExecuteEvents,
+        Scope::ExecuteQueries,
+        Scope::Admin,
+    ];
+
+    /// Returns whether a token with this scope also has `other`.
+    pub fn includes(&self, other: &Scope) -> bool {
+        match (self, other) {
+            (Scope::Admin, _)
+            | (Scope::Write, Scope::WriteKv(_) | Scope::WriteState | Scope::WriteServices)
+            | (Scope::Execute, Scope::ExecuteEvents | Scope::ExecuteQueries) => true,
+            (Scope::WriteKv(prefix), Scope::WriteKv(key)) => key.starts_with(prefix),
+            _ => self == other,
+        }
+    }
+}
+
+impl fmt::Display for Scope {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Scope::Read => "read",
+            Scope::Write => "write",
+            Scope::WriteKv(prefix) if prefix.is_empty() => "write:kv",
+            Scope::WriteKv(prefix) => return write!(f, "write:kv:{prefix}"),
+            Scope::WriteState => "write:state",
+            Scope::WriteServices => "write:services",
+            Scope::Execute => "execute",
+            Scope::ExecuteEvents => "execute:events",
+            Scope::ExecuteQueries => "execute:queries",
+            Scope::Admin => "admin",
+        })
+    }
+}
+
+impl FromStr for Scope {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Scope, String> {
+        match text.strip_prefix("write:kv:") {
+            // Most likely an unset variable in a template, which must not grant every key.
+            Some("") => Err("the scope `write:kv:` has an empty prefix: write `write:kv` for all keys".into()),
+            Some(prefix) if prefix.ends_with('*') => {
+                Err(format!("the scope `{text}` ends with `*`, but a prefix is not a pattern: remove the `*`"))
+            }
+            Some(prefix) => Ok(Scope::WriteKv(prefix.into())),
+            None => Scope::ALL.into_iter().find(|scope| scope.to_string() == text).ok_or_else(|| {
+                let known = Scope::ALL.map(|scope| scope.to_string()).join(", ");
+                format!("unknown scope `{text}`: expected one of {known}, or write:kv:PREFIX")
+            }),
+        }
+    }
+}
+
+/// What a route requires of a caller once tokens are configured.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Requirement {
+    /// Nothing: the route carries no cluster data.
+    Public,
+    /// A token with this scope.
+    Scope(Scope),
+    /// A token that may write some keys. The handler checks each key.
+    PerKey,
+}
+
+/// The part of the OpenAPI document that declares the scopes.
+#[derive(Deserialize)]
+struct Document {
+    paths: BTreeMap<String, BTreeMap<String, Declaration>>,
+}
+
+#[derive(Deserialize)]
+struct Declaration {
+    security: Option<Vec<Security>>,
+}
+
+#[derive(Deserialize)]
+struct Security {
+    bearer: [String; 1],
+}
+
+impl Declaration {
+    fn requirement(&self) -> Option<Requirement> {
+        match self.security.as_deref()? {
+            [] => Some(Requirement::Public),
+            [Security { bearer: [scope] }] if scope == PER_KEY => Some(Requirement::PerKey),
+            [Security { bearer: [scope] }] => scope.parse().ok().map(Requirement::Scope),
+            _ => None,
+        }
+    }
+}
+
+static DOCUMENT: LazyLock<Document> = LazyLock::new(|| serde_json::from_str(OPENAPI).expect("the document is OpenAPI"));
+
+impl Requirement {
+    /// Returns what a route requires, or `None` if it declares nothing. `route` is the router's pattern, such as `/v1/kv/{*key}`.
+    pub fn of(method: &str, route: &str) -> Option<Requirement> {
+        let method = if method == "HEAD" { "get".into() } else { method.to_ascii_lowercase() };
+        DOCUMENT.paths.get(&route.replace("{*", "{"))?.get(&method)?.requirement()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn includes(held: &str, needed: &str) -> bool {
+        held.parse::<Scope>().unwrap().includes(&needed.parse().unwrap())
+    }
+
+    #[test]
+    fn scope_includes_only_those_below_it() {
+        for (held, needed) in
+            [("admin", "read"), ("write", "write:kv:a"), ("write:kv", "write:kv:a"), ("write:kv:a/", "write:kv:a/b")]
+        {
+            assert!(includes(held, needed) && !includes(needed, held), "{held} {needed}");
+        }
+        for (one, other) in
+            [("write", "read"), ("execute", "write"), ("write:state", "write:kv:state/"), ("write:kv:a/", "write:kv:ab")]
+        {
+            assert!(!includes(one, other) && !includes(other, one), "{one} {other}");
+        }
+    }
+
+    #[test]
+    fn misspelt_scope_is_refused() {
+        for text in ["", "reed", "Read", "write:", "write:kv:", "write:kv:app/*", "write:app/", "read:kv"] {
+            assert!(text.parse::<Scope>().is_err(), "{text}");
+        }
+    }
+}
