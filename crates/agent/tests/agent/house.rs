@@ -3,6 +3,7 @@
 mod documents;
 mod imports;
 mod layers;
+mod licences;
 mod problems;
 mod repository;
 mod surface;

@@ -64,7 +64,7 @@ fn differences(table: &Allowed, crates: &BTreeSet<String>, edges: &BTreeSet<Edge
     found
 }
 
-fn metadata() -> Value {
+pub(super) fn metadata() -> Value {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let args = ["metadata", "--no-deps", "--format-version", "1", "--offline"];
     let out = Command::new(cargo).args(args).current_dir(root()).output().expect("cargo runs");
