@@ -1,46 +1,38 @@
 //! The command-line interface. Clap turns the doc comments on commands and arguments into their help.
 
 mod aggregate;
-mod bench;
 mod decode;
-mod demo;
 mod event;
 mod handle;
 mod help;
 mod keys;
 mod kv;
-mod lab;
 mod members;
 mod query;
 mod ring;
+#[cfg(feature = "lab")]
+mod simulation;
 mod state;
 mod wait;
 mod watch;
 
+#[cfg(not(feature = "lab"))]
+use crate::without_lab::Simulation;
 use bruit_daemon::settings::AgentOptions;
-use bruit_lab::experiment::Share;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use std::path::PathBuf;
 
 pub(crate) use aggregate::{AggregateCommand, FilterOptions, QueryOptions};
-pub(crate) use bench::{
-    AggregateOptions, Bench, BenchAgentOptions, BenchEventsOptions, ClusterOptions, KvBenchOptions, LabOptions, LabProtocol,
-    NetworkOptions, OverlayBenchOptions, QueryBenchOptions, RequestsOptions, RingBenchOptions, ScaleOptions, SerfOptions,
-    StackOptions, StateDetector, StateOptions,
-};
 pub(crate) use decode::DecodeOptions;
-pub(crate) use demo::DemoOptions;
 pub(crate) use event::{EventCommand, EventOptions};
 pub(crate) use handle::{EventFilter, HandleOptions, MAX_QUEUE, MemberEvent};
 pub(crate) use keys::Keys;
 pub(crate) use kv::{AckOptions, KvCommand, WriteOptions};
-pub(crate) use lab::{
-    ArticleOptions, CheckOptions, CompareOptions, Compared, Detector, DetectorOptions, Environment, Lab, LabRun, PaperOptions,
-    Papers, ReplayOptions, ReportOptions, RunOptions, RunStateOptions, ServeOptions, SweepOptions,
-};
 pub(crate) use members::MemberFilter;
 pub(crate) use query::QueryCommand;
 pub(crate) use ring::RingCommand;
+#[cfg(feature = "lab")]
+pub(crate) use simulation::*;
 pub(crate) use state::StateCommand;
 pub(crate) use wait::{WaitOptions, positive_duration};
 pub(crate) use watch::{WatchCommand, WatchOptions};
@@ -153,23 +145,12 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Keys(Keys),
     Handle(HandleOptions),
-    /// Run a demo cluster in one process.
-    ///
-    /// Starts real nodes on loopback and plays a series of scenes. On a terminal it shows a live table and serves a web page.
-    /// Otherwise it prints one line per scene.
-    Demo(DemoOptions),
-    /// Run benchmarks.
-    #[command(subcommand)]
-    Bench(Bench),
     /// Decode captured packets.
     ///
     /// Prints the messages in each datagram. Exits 78 if the input is unreadable or malformed.
     Decode(DecodeOptions),
-    /// Run protocols in the deterministic simulator.
-    ///
-    /// Simulates single protocols or complete nodes in virtual time, with injected faults.
-    #[command(subcommand)]
-    Lab(Lab),
+    #[command(flatten)]
+    Simulation(Simulation),
     /// Print the version.
     Version,
     /// Print a shell completion script.
@@ -347,22 +328,6 @@ pub(crate) enum Config {
     },
 }
 
-/// Parts per million.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Ppm(pub(crate) u32);
-
-pub(crate) fn percent(text: &str) -> Result<Ppm, String> {
-    text.parse().map(|Share(ppm)| Ppm(ppm))
-}
-
-fn seed(text: &str) -> Result<u64, String> {
-    if text == "random" {
-        // 32 bits keep the seed short enough to retype.
-        return getrandom::u32().map(u64::from).map_err(|e| e.to_string());
-    }
-    text.parse().map_err(|_| "expected a number or `random`".into())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -396,12 +361,5 @@ mod tests {
             check(line, true);
         }
         ["state set t --agnet a", "event deploy --wiat", "event deploy -x"].into_iter().for_each(|line| check(line, false));
-    }
-
-    #[test]
-    fn percentages_become_parts_per_million() {
-        assert_eq!(percent("5"), Ok(Ppm(50_000)));
-        assert_eq!(percent("0.5%"), Ok(Ppm(5_000)));
-        assert!(percent("101").is_err() && percent("-1").is_err() && percent("x").is_err());
     }
 }

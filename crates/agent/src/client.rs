@@ -96,8 +96,15 @@ pub(crate) fn run(command: &Client, agent: Option<String>, format: Output) -> Re
             Client::State(StateCommand::Set { .. } | StateCommand::Rm { .. }) => {
                 print_reply(command, kv::write_state(agent, &request).await?, format)
             }
-            Client::Members { name: None, filter, .. } => {
-                members::list(command, filter, socket.request(&request).await?, agent, format).await
+            Client::Members { name, filter, rtt, .. } => {
+                let reply = socket.request(&request).await?;
+                if *rtt {
+                    members::require_rtt(&reply)?;
+                }
+                match name {
+                    Some(_) => print_reply(command, reply, format),
+                    None => members::list(command, filter, reply, agent, format).await,
+                }
             }
             _ => print_reply(command, socket.request(&request).await?, format),
         }
@@ -174,9 +181,7 @@ impl Request {
 fn request(command: &Client) -> Result<Result<Request, Failure>> {
     let get = |path: &str| Request::get(path);
     Ok(Ok(match command {
-        Client::Members { name: Some(name), .. } => get(&format!("/v1/members/{}", http::escape(name))),
-        Client::Members { status: Some(status), .. } => get(&format!("/v1/members?status={}", http::escape(status))),
-        Client::Members { .. } => get("/v1/members"),
+        Client::Members { name, status, rtt, .. } => get(&members::path(name.as_deref(), status.as_deref(), *rtt)),
         Client::Peers => get("/v1/peers"),
         Client::Why { node } => get(&format!("/v1/members/{}/why", http::escape(node))),
         Client::Info => get("/v1/info"),

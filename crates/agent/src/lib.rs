@@ -1,18 +1,25 @@
 //! The `bruit` command: the agent, its client commands, the demo, the benchmarks and the simulator.
 
+#![cfg_attr(not(feature = "lab"), allow(dead_code, reason = "only the commands of that feature use some shared functions"))]
+
 // First, because its printing macros replace the standard ones in all modules below.
 #[macro_use]
 mod output;
 
+#[cfg(feature = "lab")]
 mod bench;
 mod cli;
 mod client;
 mod config;
 mod decode;
+#[cfg(feature = "lab")]
 mod demo;
 mod files;
 mod keys;
+#[cfg(feature = "lab")]
 mod lab;
+#[cfg(any(test, not(feature = "lab")))]
+mod without_lab;
 
 use bruit_daemon::settings::AgentOptions;
 use cli::{Client, Command, Config, Keys};
@@ -41,9 +48,7 @@ pub fn run() -> ExitCode {
         Command::Keys(Keys::Ls { file: None }) => client::run(&Client::Keys, cli.agent, cli.output),
         Command::Handle(options) => client::handle(&options, cli.agent, lines),
         Command::Decode(options) => decode::run(&options, lines),
-        Command::Demo(options) => demo::run(&options, lines),
-        Command::Bench(command) => bench::run(command, lines),
-        Command::Lab(command) => lab::run(command, lines),
+        Command::Simulation(command) => command.run(lines),
         Command::Version => {
             output::version(lines);
             Ok(ExitCode::SUCCESS)
@@ -59,4 +64,15 @@ pub fn run() -> ExitCode {
         eprintln!("bruit: {error:#}");
         files::exit_code(&error)
     })
+}
+
+#[cfg(feature = "lab")]
+impl cli::Simulation {
+    fn run(self, format: cli::Format) -> anyhow::Result<ExitCode> {
+        match self {
+            Self::Demo(options) => demo::run(&options, format),
+            Self::Bench(command) => bench::run(command, format),
+            Self::Lab(command) => lab::run(command, format),
+        }
+    }
 }

@@ -17,7 +17,7 @@ use bruit_api::encryption::Keys;
 use bruit_api::failure_detection::{Pong, Reachability, RoundTrips};
 use bruit_api::health::Health;
 use bruit_api::history::HistoryEntry;
-use bruit_api::membership::{Joined, Member, Peer, Peers};
+use bruit_api::membership::{Joined, Member, Peer, Peers, Rtt};
 use bruit_api::process::{Info, LogFilter, Reloaded};
 use bruit_api::tags::Tags;
 use bruit_daemon::settings::listing;
@@ -29,6 +29,8 @@ use std::time::{Duration, UNIX_EPOCH};
 /// Prints the agent's response to a command.
 pub(super) fn text(command: &Client, body: &Value) -> Result<(), Failure> {
     match command {
+        Client::Members { name: Some(_), rtt: true, .. } => round_trips(&[decode(body)?]),
+        Client::Members { rtt: true, .. } => round_trips(&decode::<Vec<_>>(body)?),
         Client::Members { name: Some(_), .. } => members(&[decode(body)?]),
         Client::Members { .. } => members(&decode::<Vec<_>>(body)?),
         Client::Peers => peers(&decode(body)?),
@@ -101,6 +103,21 @@ fn members(all: &[Member]) {
         ]
     };
     table(header, all.iter().map(row));
+}
+
+fn round_trips(all: &[Member]) {
+    let row = |m: &Member| {
+        let Rtt { us, age_ms } = m.rtt.unwrap_or_default();
+        [
+            sanitize(&m.name),
+            m.status.to_string(),
+            first(&m.addresses).into(),
+            plain(&us.map(|us| format!("{:.3}ms", us as f64 / 1000.0))),
+            age_ms.map_or_else(|| "never".into(), |ms| format!("{} ago", seconds(ms))),
+            tags(&m.tags).join(","),
+        ]
+    };
+    table(["NAME", "STATUS", "ADDRESS", "RTT", "MEASURED", "TAGS"].map(str::to_owned), all.iter().map(row));
 }
 
 fn peers(peers: &Peers) {
