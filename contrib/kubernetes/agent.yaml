@@ -41,6 +41,9 @@ spec:
     metadata:
       labels:
         app: bruit
+      annotations:
+        prometheus.io/scrape: "true"
+        prometheus.io/port: "9946"
     spec:
       # On SIGTERM the agent hands off its data and leaves within `leave_within` (10 s), so no `preStop` hook is needed.
       terminationGracePeriodSeconds: 30
@@ -62,17 +65,21 @@ spec:
             - /etc/bruit/cluster.key
             - --data-dir
             - /var/lib/bruit
-            - --http
-            - 0.0.0.0:7980
+            # Only the metrics and the probes. The API, which serves the cluster's data, stays on the control socket.
+            - --metrics
+            - 0.0.0.0:9946
+          ports:
+            - name: metrics
+              containerPort: 9946
           readinessProbe:
             httpGet:
               path: /readyz
-              port: 7980
+              port: 9946
             periodSeconds: 2
           livenessProbe:
             httpGet:
               path: /livez
-              port: 7980
+              port: 9946
           volumeMounts:
             - name: keys
               mountPath: /etc/bruit

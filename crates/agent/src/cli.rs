@@ -179,6 +179,12 @@ pub(crate) enum Client {
         /// Show only members with this status: alive, suspect, dead or left.
         #[arg(long, conflicts_with = "name")]
         status: Option<String>,
+        /// Show the last round-trip time to each member, and its age.
+        ///
+        /// The samples come from the failure detector's probes, so this sends no packets. `bruit reachability` measures all
+        /// members again.
+        #[arg(long)]
+        rtt: bool,
         #[command(flatten)]
         filter: MemberFilter,
     },

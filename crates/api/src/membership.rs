@@ -42,6 +42,20 @@ pub struct Member {
     pub incarnation: u64,
     /// How long this agent has seen the member in this status, in milliseconds.
     pub since_ms: u64,
+    /// The last round trip from this agent to the member. Present only if the request has `rtt=true`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rtt: Option<Rtt>,
+}
+
+/// The last direct ping that a member acknowledged. Both fields are null if its current process has acknowledged none.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
+#[serde(default)]
+pub struct Rtt {
+    /// The round-trip time, in microseconds.
+    pub us: Option<u64>,
+    /// The age of this sample, in milliseconds.
+    pub age_ms: Option<u64>,
 }
 
 /// The query of `GET /v1/members`.
@@ -52,6 +66,17 @@ pub struct MembersQuery {
     /// Only list members with this status.
     #[cfg_attr(test, schemars(extend("type" = "string")))]
     pub status: Option<MemberStatus>,
+    /// Include the last round trip to each member.
+    pub rtt: bool,
+}
+
+/// The query of `GET /v1/members/{name}`.
+#[derive(Debug, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct MemberQuery {
+    /// Include the last round trip to the member.
+    pub rtt: bool,
 }
 
 /// The number of members with each status.
@@ -193,6 +218,7 @@ pub(crate) fn operations() -> Vec<Operation> {
             .scope("read")
             .summary("Get one member.")
             .path("name", "The member's name.")
+            .query::<MemberQuery>()
             .json::<Member>("The member."),
         Operation::new("post", "/v1/join")
             .scope("admin")

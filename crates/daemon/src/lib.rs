@@ -9,6 +9,7 @@ mod health;
 mod log;
 mod memory_limit;
 mod metrics;
+mod monitoring;
 mod outbox;
 pub mod process;
 mod reload;
@@ -28,6 +29,7 @@ use bruit::{CallError, Node, StartError, Starting};
 use bruit_http::{ConnectionLimit, Listener, SHUTDOWN_GRACE_PERIOD, Server, connections};
 use features::{FEATURES, tags};
 use futures_util::future::join_all;
+use monitoring::Monitoring;
 use sd_notify::NotifyState;
 use settings::{AgentOptions, Loaded, PORT, Settings};
 use std::io::ErrorKind;
@@ -101,6 +103,7 @@ struct Listening {
     socket: PathBuf,
     http: Option<SocketAddr>,
     forward: Option<TcpListener>,
+    monitoring: Option<Monitoring>,
     servers: Vec<Server>,
     /// Passes the API routes to the servers once the agent has started.
     routes: watch::Sender<Option<axum::Router>>,
@@ -114,7 +117,8 @@ fn run_on(runtime: &Runtime, options: AgentOptions, loaded: Loaded, log: log::Lo
     runtime.block_on(async {
         let outcome = async { serve(node?.start().await?, &mut listening, signals, options, loaded, log, tags).await }.await;
         drop(listening.routes);
-        join_all(listening.servers.into_iter().map(Server::stop)).await;
+        let monitoring = join_all(listening.monitoring.map(Monitoring::stop));
+        tokio::join!(join_all(listening.servers.into_iter().map(Server::stop)), monitoring);
         remove_socket(&listening.socket);
         outcome
     })
@@ -124,6 +128,7 @@ fn run_on(runtime: &Runtime, options: AgentOptions, loaded: Loaded, log: log::Lo
 async fn open(settings: &Settings) -> Result<(Starting, Listening)> {
     let limit = ConnectionLimit::new(connections());
     let (http, forward) = (listen(&settings.http).await?, listen(&settings.ring.forward).await?);
+    let metrics = listen(&settings.metrics).await?;
     let at = http.as_ref().map(TcpListener::local_addr).transpose()?;
     let node = bind(settings, forward.as_ref().map(TcpListener::local_addr).transpose()?).await?;
     let socket = socket_path::socket(&socket_path::folder(), node.name());
@@ -131,7 +136,7 @@ async fn open(settings: &Settings) -> Result<(Starting, Listening)> {
     let (router, routes) = startup::router();
     let listeners = [Some(control), http.map(Listener::Tcp)].into_iter().flatten();
     let servers = listeners.map(|at| Server::start(at, Arc::clone(&limit), router.clone(), SHUTDOWN_GRACE_PERIOD)).collect();
-    Ok((node, Listening { socket, http: at, forward, servers, routes }))
+    Ok((node, Listening { socket, http: at, forward, monitoring: metrics.map(Monitoring::start), servers, routes }))
 }
 
 async fn serve(
@@ -151,6 +156,7 @@ async fn serve(
     let tags = tags::AgentTags::new(node.clone(), &loaded.settings, tags).await;
     let agent = Arc::new(Agent::new(node, options, loaded, log, tags, listening.http, connections()));
     listening.routes.send_replace(Some(api::router(Arc::clone(&agent))));
+    listening.monitoring.iter().for_each(|monitoring| monitoring.attach(&agent));
     if let (Some(listener), Some(forwarder)) = (listening.forward.take(), &agent.forwarder) {
         listening.servers.push(forwarder.serve(listener, &agent.loaded().settings));
     }

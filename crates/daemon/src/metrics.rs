@@ -2,6 +2,8 @@
 
 use crate::agent::Agent;
 use crate::features::FEATURES;
+use axum::http::header;
+use axum::response::{IntoResponse, Response};
 use bruit_http::Problem;
 use std::fmt::{Display, Write};
 
@@ -10,6 +12,18 @@ use std::fmt::{Display, Write};
 pub(crate) struct Exposition(String);
 
 impl Exposition {
+    /// Starts a page with the agent's version.
+    fn with_version() -> Exposition {
+        let mut page = Exposition::default();
+        let version = format!("version=\"{}\"", env!("CARGO_PKG_VERSION"));
+        page.family("build_info", "gauge", "Always 1, labelled with the agent's version.", [(version, 1)]);
+        page
+    }
+
+    pub(crate) fn readiness(&mut self, is_ready: bool) {
+        self.gauge("ready", "1 if /readyz passes.", u8::from(is_ready));
+    }
+
     /// Writes a metric family. Each sample consists of its formatted labels and its value.
     pub(crate) fn family<V: Display>(
         &mut self,
@@ -49,13 +63,22 @@ pub(crate) fn escaped(text: &str) -> String {
 }
 
 pub(super) async fn text(agent: &Agent) -> Result<String, Problem> {
-    let mut page = Exposition::default();
-    let version = format!("version=\"{}\"", env!("CARGO_PKG_VERSION"));
-    page.family("build_info", "gauge", "Always 1, labelled with the agent's version.", [(version, 1)]);
+    let mut page = Exposition::with_version();
     for feature in FEATURES {
         (feature.metrics)(&mut page, agent).await?;
     }
     Ok(page.0)
+}
+
+/// Returns the metrics of an agent that is still loading its data directory.
+pub(super) fn while_starting() -> String {
+    let mut page = Exposition::with_version();
+    page.readiness(false);
+    page.0
+}
+
+pub(super) fn response(text: String) -> Response {
+    ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text).into_response()
 }
 
 #[cfg(test)]

@@ -70,6 +70,8 @@ pub(crate) struct Settings {
     pub(crate) data_dir: Option<PathBuf>,
     /// The TCP address on which the HTTP API is served in addition to the control socket.
     pub(crate) http: Option<String>,
+    /// The TCP address on which only the metrics and the probes are served.
+    pub(crate) metrics: Option<String>,
     pub(crate) log: LogFilter,
     pub(crate) log_json: bool,
     /// The time limit of a graceful leave, after which the agent exits even without an acknowledgement.

@@ -17,7 +17,7 @@ use tower_service::Service;
 /// How long a request waits for the agent to start. Clients give up after 65 s.
 const REQUEST_WAIT: Duration = Duration::from_secs(30);
 /// How long a health check waits: enough for a small data directory, and less than the 1 s timeout of a Kubernetes probe.
-const PROBE_WAIT: Duration = Duration::from_millis(250);
+pub(super) const PROBE_WAIT: Duration = Duration::from_millis(250);
 
 const LOADING: &str = "the agent is starting and has not loaded its data directory yet; try again";
 
@@ -27,21 +27,28 @@ type Started = watch::Receiver<Option<Router>>;
 /// Returns a router that handles health probes itself until the agent's routes are sent, and then delegates every request to
 /// them. Other requests wait for the routes, so a client that connects early gets the same response as one that connects later.
 pub(super) fn router() -> (Router, watch::Sender<Option<Router>>) {
-    let (routes, started) = watch::channel(None);
     let starting = async || Problem::new(StatusCode::SERVICE_UNAVAILABLE, STARTING, LOADING);
-    let loading = Router::new()
-        .route("/livez", get(async || "ok\n"))
-        .route("/readyz", get(async || Problem::new(StatusCode::SERVICE_UNAVAILABLE, "not-ready", LOADING)))
-        .route("/{*path}", any(starting))
-        .route("/", any(starting));
-    (Router::new().fallback(dispatch).with_state((started, guarded(loading))), routes)
+    delegate(probes().route("/{*path}", any(starting)).route("/", any(starting)), REQUEST_WAIT)
 }
 
-async fn dispatch(State((mut started, loading)): State<(Started, Router)>, request: Request) -> Response {
+/// Returns the probes of an agent that is starting.
+pub(super) fn probes() -> Router {
+    Router::new()
+        .route("/livez", get(async || "ok\n"))
+        .route("/readyz", get(async || Problem::new(StatusCode::SERVICE_UNAVAILABLE, "not-ready", LOADING)))
+}
+
+/// Returns a router that delegates to the routes that are sent. A request that has waited `wait` for them goes to `loading`.
+pub(super) fn delegate(loading: Router, wait: Duration) -> (Router, watch::Sender<Option<Router>>) {
+    let (routes, started) = watch::channel(None);
+    (Router::new().fallback(dispatch).with_state((started, guarded(loading), wait)), routes)
+}
+
+async fn dispatch(State((mut started, loading, wait)): State<(Started, Router, Duration)>, request: Request) -> Response {
     let wait = match request.uri().path() {
         "/livez" => Duration::ZERO,
         "/readyz" | "/v1/health" => PROBE_WAIT,
-        _ => REQUEST_WAIT,
+        _ => wait,
     };
     let _ = timeout(wait, started.wait_for(Option::is_some)).await;
     let mut router = started.borrow().clone().unwrap_or(loading);

@@ -31,6 +31,7 @@ pub fn member(member: &Member, now: Time) -> api::Member {
         tags: tags(member.record.tags()),
         incarnation: member.incarnation,
         since_ms: now.since(member.since).as_millis() as u64,
+        rtt: None,
     }
 }
 

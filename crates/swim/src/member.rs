@@ -1,5 +1,5 @@
 use crate::Update;
-use bruit_proto::{PeerId, Record, Time, mix, mutant};
+use bruit_proto::{Duration, PeerId, Record, Time, mix, mutant};
 use std::sync::Arc;
 
 /// The status of a member.
@@ -48,13 +48,33 @@ pub struct Member {
     pub(crate) id: PeerId,
     /// The member's index in the list of live peers, or `u32::MAX` if it is not in that list.
     pub(crate) live_index: u32,
+    /// The last round-trip time in microseconds, or [`NO_RTT`].
+    rtt_micros: u32,
+    rtt_measured: Time,
 }
+
+/// Marks a member whose round-trip time has not been measured. An `Option` would make every member larger.
+const NO_RTT: u32 = u32::MAX;
 
 impl Member {
     pub(crate) fn new(record: Arc<Record>, incarnation: u64, status: Status, now: Time) -> Member {
         let id = record.id();
         let (pruned, restored, revision, live_index) = (false, false, 1, u32::MAX);
-        Member { record, incarnation, status, since: now, heard: now, intent: 0, pruned, restored, revision, id, live_index }
+        Member {
+            record,
+            incarnation,
+            status,
+            since: now,
+            heard: now,
+            intent: 0,
+            pruned,
+            restored,
+            revision,
+            id,
+            live_index,
+            rtt_micros: NO_RTT,
+            rtt_measured: now,
+        }
     }
 
     /// Creates a member that was restored from disk.
@@ -77,6 +97,22 @@ impl Member {
     /// Returns whether the member is alive or suspect.
     pub fn is_live(&self) -> bool {
         self.status.is_live()
+    }
+
+    /// Returns the round-trip time of the last direct ping that the member acknowledged, and when the ack arrived.
+    ///
+    /// This is a single sample. A node probes one member per period, so in a cluster of N members it can be 2N periods old.
+    /// Returns `None` for the local node, and until the member's current process has acknowledged a direct ping.
+    pub fn rtt(&self) -> Option<(Duration, Time)> {
+        (self.rtt_micros != NO_RTT).then(|| (Duration::from_micros(self.rtt_micros.into()), self.rtt_measured))
+    }
+
+    pub(crate) fn set_rtt(&mut self, sent: Time, now: Time) {
+        (self.rtt_micros, self.rtt_measured) = (u32::try_from(now.since(sent).as_micros()).unwrap_or(NO_RTT), now);
+    }
+
+    pub(crate) fn clear_rtt(&mut self) {
+        self.rtt_micros = NO_RTT;
     }
 
     /// Returns the `Alive` update for the member's current record and incarnation.

@@ -211,6 +211,13 @@ impl Members {
         }
     }
 
+    /// Records the round trip of a direct ping. Does nothing for members that are only in the base.
+    pub(crate) fn set_rtt(&mut self, id: PeerId, sent: Time, now: Time) {
+        if let Some(member) = self.overridden_mut(id) {
+            member.set_rtt(sent, now);
+        }
+    }
+
     /// Sets the wire revision of a member. Does nothing for members that are only in the base.
     pub(crate) fn set_revision(&mut self, id: PeerId, revision: u8) {
         if let Some(member) = self.overridden_mut(id) {

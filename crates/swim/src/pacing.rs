@@ -124,6 +124,7 @@ impl Swim {
         if let Some(i) = self.active.pacing.overdue.iter().position(|ping| (ping.peer, ping.seq) == (peer, seq)) {
             let sent = self.active.pacing.overdue.remove(i).sent;
             self.end_isolation(cx);
+            self.members.set_rtt(peer, sent, cx.now);
             self.on_round_trip(cx, peer, sent);
         }
     }

@@ -23,12 +23,17 @@ pub(crate) struct Probe {
     pub(crate) unanswered: u32,
 }
 
+/// The resolution of a probe's round-trip time, in microseconds.
+const FRACTION_MICROS: u64 = 4;
+
 /// The probe in flight.
 struct ActiveProbe {
     target: PeerId,
     seq: u32,
     /// The start time, in milliseconds modulo 2^16. It is read only until the direct ping times out, which is within 65 s.
     began: u16,
+    /// The start time within its millisecond, in units of [`FRACTION_MICROS`]. One byte fits into the struct's padding.
+    began_fraction: u8,
     /// Whether this is a catch-up probe, the second of its period. There is never a third.
     is_catch_up: bool,
     /// Set once the direct ping has timed out.
@@ -62,6 +67,11 @@ impl Probe {
 impl ActiveProbe {
     fn began(&self, now: Time) -> Time {
         now - Duration::from_millis(millis(now).wrapping_sub(self.began).into())
+    }
+
+    /// Returns the start time to within [`FRACTION_MICROS`]. A round trip on a LAN is far shorter than a millisecond.
+    fn began_precisely(&self, now: Time) -> Time {
+        Time(self.began(now).0 / 1000 * 1000 + u64::from(self.began_fraction) * FRACTION_MICROS)
     }
 
     fn is_answered_by(&self, seq: u32) -> bool {
@@ -163,7 +173,8 @@ impl Swim {
             return;
         };
         let seq = self.next_seq();
-        self.probe.current = Some(ActiveProbe { target, seq, began: millis(cx.now), is_catch_up, indirect: None });
+        let (began, began_fraction) = (millis(cx.now), (cx.now.0 % 1000 / FRACTION_MICROS) as u8);
+        self.probe.current = Some(ActiveProbe { target, seq, began, began_fraction, is_catch_up, indirect: None });
         self.probes += 1;
         self.send_ping(cx, target, seq);
         cx.set(Timer::Indirect, self.probe_timeout());
@@ -363,6 +374,9 @@ impl Swim {
         if let Some(current) = self.probe.current.as_ref().filter(|current| current.is_answered_by(seq)) {
             let (target, is_catch_up, began, is_prompt) =
                 (current.target, current.is_catch_up, current.began(cx.now), current.indirect.is_none());
+            if is_prompt {
+                self.members.set_rtt(target, current.began_precisely(cx.now), cx.now);
+            }
             self.drop_probe(cx);
             self.health.lower();
             if is_prompt {

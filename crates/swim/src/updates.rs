@@ -70,6 +70,9 @@ impl Swim {
             m.incarnation = incarnation;
             m.heard = cx.now;
             m.pruned = false;
+            if replaced {
+                m.clear_rtt();
+            }
             if m.status != Status::Alive {
                 m.status = Status::Alive;
                 m.since = cx.now;

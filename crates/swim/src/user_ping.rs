@@ -40,6 +40,7 @@ impl Swim {
             return false;
         };
         let UserPing { peer, seq, sent, .. } = self.active.ping_relays.user_pings.swap_remove(i);
+        self.members.set_rtt(peer, sent, cx.now);
         cx.notify(Event::Pinged { peer, seq, rtt: Some(cx.now.since(sent)) });
         self.schedule_user_ping_timer(cx);
         true

@@ -62,6 +62,9 @@ const COMMON: &[Setting] = &[
     Setting::new("http", Text, |s, v| read::host_port(v).map(|x| s.http = Some(x)))
         .flag("--http", "HOST:PORT").takes("`host:port`")
         .help("Also serve the HTTP API on this TCP address. The API is read-only unless the address is loopback"),
+    Setting::new("metrics", Text, |s, v| read::host_port(v).map(|x| s.metrics = Some(x)))
+        .flag("--metrics", "HOST:PORT").takes("`host:port`")
+        .help("Serve only /metrics, /livez and /readyz on this TCP address, for Prometheus and for probes"),
     Setting::new("log", Word, |s, v| read::log(v).map(|x| s.log = x))
         .flag("--log", "LEVEL").default("info")
         .takes("`error`, `warn`, `info`, `debug`, `trace`, `off`; or per module, such as `info,bruit::agent=debug`")

@@ -1,8 +1,8 @@
-//! Probe timeouts follow the measured round trips.
+//! Probes measure round trips, and probe timeouts follow them.
 
-use crate::common::secs;
+use crate::common::{Cluster, secs};
 use crate::simulated::{byte_rate, deaths, detection_time, idle};
-use bruit_sim::{Delay, Links};
+use bruit_sim::{Delay, Links, id};
 
 /// Most nodes are close to each other, and some are up to 440 ms away.
 fn regions() -> Links {
@@ -33,4 +33,34 @@ fn timeouts_recover_when_round_trips_shrink() {
     world.unplug(1);
     let took = detection_time(&mut world, 1);
     assert!(took < secs(3), "{took:?}");
+}
+
+/// The first delay is below a millisecond, and the second makes every ack arrive after the probe timeout.
+#[test]
+fn probes_record_the_round_trip_to_each_member() {
+    for (one_way_us, resolution_us) in [(130, 4), (400_000, 1_000)] {
+        let world = idle(4, 1, Links { floor_us: one_way_us, spread_us: 0, ..Links::default() });
+        let rtt = |i| world.protocol(0).member(id(i)).expect("a member").rtt();
+        assert_eq!(rtt(0), None, "a node does not probe itself");
+        for i in 1..4 {
+            let (measured, _) = rtt(i).expect("a sample");
+            assert!(measured.as_micros().abs_diff((2 * one_way_us).into()) < resolution_us, "{measured:?}");
+        }
+    }
+}
+
+#[test]
+fn a_sample_ages_while_direct_pings_are_lost_and_ends_with_its_process() {
+    let rtt = |c: &Cluster, i| c.h.site(1).member(c.id(i)).expect("a member").rtt();
+    let mut c = Cluster::joined(4, 2);
+    c.h.run(secs(10));
+    c.h.cut(1, 3);
+    c.h.run(secs(1));
+    let last = rtt(&c, 3).expect("a sample");
+    c.h.run(secs(20));
+    assert_eq!(rtt(&c, 3), Some(last), "an indirect ack measures another path");
+    c.h.kill(3);
+    c.restart(3);
+    c.h.run(secs(20));
+    assert_eq!(rtt(&c, 3), None);
 }

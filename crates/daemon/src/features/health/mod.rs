@@ -13,7 +13,7 @@ pub(super) const FEATURE: Feature =
 
 async fn metrics(page: &mut Exposition, agent: &Agent) -> Result<(), Problem> {
     let health = Health::with(agent, Freshness::Cached).await?;
-    page.gauge("ready", "1 if /readyz passes.", u8::from(health.ready));
+    page.readiness(health.ready);
     let checks = health.results().map(|(check, passes)| (format!("check=\"{check}\""), u8::from(passes)));
     page.family(
         "health_check",

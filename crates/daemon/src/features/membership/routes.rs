@@ -7,8 +7,11 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing;
 use axum::{Extension, Json};
+use bruit::proto::Time;
 use bruit::{CallError, Node, Status};
-use bruit_api::membership::{ForceLeave, ForcedLeave, Join, Joined, Leave, Left, Member, MemberStatus, MembersQuery};
+use bruit_api::membership::{
+    ForceLeave, ForcedLeave, Join, Joined, Leave, Left, Member, MemberQuery, MemberStatus, MembersQuery, Rtt,
+};
 use bruit_api::observer::AtQuery;
 use bruit_http::{Body, Caller, JsonResult, NOT_SAFE, Path, Problem, Query, Routes, body_json};
 use bruit_observer::status;
@@ -42,12 +45,21 @@ async fn members(State(agent): State<Arc<Agent>>, Query(query): Query<MembersQue
     }
     members.sort_by(|a, b| a.record.name().cmp(b.record.name()));
     let now = agent.node.now();
-    Ok(Json(members.iter().map(|m| bruit_observer::member(m, now)).collect()))
+    Ok(Json(members.iter().map(|m| describe(m, now, query.rtt)).collect()))
 }
 
-async fn member(State(agent): State<Arc<Agent>>, Path(name): Path<String>) -> JsonResult<Member> {
+async fn member(
+    State(agent): State<Arc<Agent>>,
+    Path(name): Path<String>,
+    Query(query): Query<MemberQuery>,
+) -> JsonResult<Member> {
     let found = agent.node.member(&name).await?.ok_or_else(|| Problem::unknown_member(&name))?;
-    Ok(Json(bruit_observer::member(&found, agent.node.now())))
+    Ok(Json(describe(&found, agent.node.now(), query.rtt)))
+}
+
+fn describe(member: &bruit::Member, now: Time, with_rtt: bool) -> Member {
+    let (us, age_ms) = member.rtt().map(|(rtt, at)| (rtt.as_micros() as u64, now.since(at).as_millis() as u64)).unzip();
+    Member { rtt: with_rtt.then_some(Rtt { us, age_ms }), ..bruit_observer::member(member, now) }
 }
 
 async fn join(State(agent): State<Arc<Agent>>, Extension(caller): Extension<Caller>, body: Body) -> JsonResult<Joined> {

@@ -6,8 +6,7 @@ use crate::reload::Refused;
 use crate::settings::{ENCRYPT_MODES, MEMBERSHIPS, PROFILES, listing, log_filter, word};
 use axum::Json;
 use axum::extract::State;
-use axum::http::header;
-use axum::response::IntoResponse;
+use axum::response::Response;
 use axum::routing;
 use bruit_api::process::{self as api, Info, LogFilter, NewLogFilter, Reloaded};
 use bruit_http::{Body, JsonResult, Problem, Routes, body_json};
@@ -59,9 +58,8 @@ async fn log(State(agent): State<Arc<Agent>>) -> JsonResult<LogFilter> {
     Ok(Json(LogFilter { filter: agent.log.filter() }))
 }
 
-async fn metrics(State(agent): State<Arc<Agent>>) -> Result<impl IntoResponse, Problem> {
-    let text = metrics::text(&agent).await?;
-    Ok(([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text))
+async fn metrics(State(agent): State<Arc<Agent>>) -> Result<Response, Problem> {
+    metrics::text(&agent).await.map(metrics::response)
 }
 
 async fn reload(State(agent): State<Arc<Agent>>) -> JsonResult<Reloaded> {
