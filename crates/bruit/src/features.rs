@@ -12,6 +12,8 @@ pub mod kv;
 pub mod query;
 #[cfg(feature = "ring")]
 pub mod ring;
+#[cfg(feature = "service")]
+pub mod service;
 #[cfg(feature = "state")]
 pub mod state;
 
@@ -32,6 +34,8 @@ const ALL: &[fn(&Plan<'_>) -> Prepared] = &[
     state::setup::prepare,
     #[cfg(feature = "ring")]
     ring::setup::prepare,
+    #[cfg(feature = "service")]
+    service::setup::prepare,
     #[cfg(feature = "aggregate")]
     aggregate::setup::prepare,
     #[cfg(feature = "kv")]

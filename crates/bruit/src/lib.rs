@@ -69,6 +69,7 @@
 //! | `aggregate` | `aggregate` | cluster-wide sums, averages and quantiles of per-node gauges |
 //! | `ring` | `ring` | consistent hashing over the members |
 //! | `forward` | `ring::forward` | HTTP middleware that forwards each request to the owner of its key |
+//! | `service` | `service` | service discovery: register, resolve and watch the instances of a service |
 //! | `srv` | | seed discovery through DNS SRV records |
 //! | `testkit` | `testkit` | a deterministic simulator that runs your cluster in virtual time |
 //!
@@ -109,6 +110,8 @@ pub use features::kv;
 pub use features::query;
 #[cfg(feature = "ring")]
 pub use features::ring;
+#[cfg(feature = "service")]
+pub use features::service;
 #[cfg(feature = "state")]
 pub use features::state;
 pub use types::capture;

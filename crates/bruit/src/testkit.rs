@@ -15,7 +15,7 @@
 //! ones, and an hour of virtual time takes about a second. Application logic that performs no I/O can take its events from
 //! [`Cluster::events`] in tests and from [`Node::events`](crate::Node::events) in production.
 //!
-//! # State, key-value store, ring, aggregates, queries and direct messages
+//! # State, key-value store, ring, services, aggregates, queries and direct messages
 //!
 //! Enable a feature with the method that the builder has for it. [`Cluster::node`] then offers the methods of a real
 //! [`Node`](crate::Node). They are not `async`: a call that has to wait advances virtual time.
@@ -50,6 +50,8 @@ mod node;
 mod query;
 #[cfg(feature = "ring")]
 mod ring;
+#[cfg(feature = "service")]
+mod service;
 #[cfg(feature = "state")]
 mod state;
 
@@ -86,6 +88,8 @@ pub use node::SimNode;
 pub use query::SimQuery;
 #[cfg(feature = "ring")]
 pub use ring::SimRing;
+#[cfg(feature = "service")]
+pub use service::SimServices;
 #[cfg(feature = "state")]
 pub use state::SimState;
 

@@ -54,6 +54,8 @@ pub struct Beside<Q: Protocol, R: Protocol = Never> {
     queries: Slot<Queries>,
     query_host: Option<queries::QueryHost>,
     pub(crate) ring_host: Option<Box<dyn RingHost<Self>>>,
+    #[cfg(feature = "state")]
+    pub(crate) service_host: Option<Box<crate::service::ServiceHost<Self>>>,
     state_hooks: Option<announcements::StateHooks<R>>,
     has_announced: bool,
     /// When the outlook of the store may next be refreshed in a large cluster.
@@ -181,6 +183,8 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
             queries: Slot::empty(rng("queries")),
             query_host: None,
             ring_host: None,
+            #[cfg(feature = "state")]
+            service_host: None,
             state_hooks: None,
             has_announced: false,
             next_outlook: Time::ZERO,
@@ -392,6 +396,10 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
             self.dispatch(cx);
         }
         self.advance_ring(cx);
+        #[cfg(feature = "state")]
+        if let Some(advance) = self.service_host.as_ref().map(|host| host.advance) {
+            advance(self, cx);
+        }
     }
 
     /// Passes the events of the protocols on, to each other and to the application.
@@ -404,6 +412,10 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
                 Event::Core(core::Event::Joined { .. }) => self.on_joined(cx),
                 Event::Also(event) => self.on_state_event(cx, event),
                 _ => {}
+            }
+            #[cfg(feature = "state")]
+            if let Some(host) = &mut self.service_host {
+                (host.observe)(&mut host.tracker, &event);
             }
             cx.notify(event);
         }

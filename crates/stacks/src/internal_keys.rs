@@ -6,6 +6,7 @@
 use crate::Full;
 use crate::beside::shared::path;
 use crate::beside::{AGGREGATE_KEY, KV_KEY, PROTOCOLS_KEY, REVISION_KEY};
+use crate::service::encoding::is_instance;
 use crate::sharing::{self, CLAIMS, RingStatus};
 use bruit_state::Key;
 
@@ -14,14 +15,14 @@ fn is_claim(key: &Key) -> bool {
     &*key.namespace == CLAIMS && key.name.len() == 16 && key.name.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
 }
 
-/// Returns whether peers read this value as the announcement of a built-in protocol.
+/// Returns whether peers read this value as the announcement of a built-in protocol or of a service.
 fn is_announcement(key: &Key, value: &str) -> bool {
     match &*key.name {
         _ if key.is_shared() => is_claim(key),
         KV_KEY | AGGREGATE_KEY => value == "1",
         REVISION_KEY => value.parse::<u8>().is_ok(),
         sharing::KEY => value.split(' ').next().is_some_and(|status| status.parse::<RingStatus>().is_ok()),
-        _ => false,
+        name => is_instance(name, value),
     }
 }
 

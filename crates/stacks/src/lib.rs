@@ -15,6 +15,8 @@ mod never;
 mod participants;
 pub mod query;
 #[cfg(feature = "state")]
+pub mod service;
+#[cfg(feature = "state")]
 pub mod sharing;
 mod slot;
 

@@ -62,6 +62,28 @@ impl Node {
     }
 }
 
+/// Spawns a task that passes `report` whether the seeds may lead to another node, until it returns `false` or the node stops.
+#[cfg(any(feature = "ring", feature = "service"))]
+pub(crate) fn report_other_seeds(
+    node: &Node,
+    seeds: Vec<String>,
+    report: fn(&mut Full, &mut bruit_proto::Context<'_, Full>, bool) -> bool,
+) {
+    if seeds.is_empty() {
+        return;
+    }
+    let (commands, own) = (node.handle().commands().clone(), OwnAddresses::of(node));
+    tokio::spawn(async move {
+        loop {
+            let has_others = !own.are_all_of(&resolve_all(&seeds, Instant::now() + LOOKUP_TIMEOUT).await);
+            if commands.call(move |node, now| node.command(now, |full, cx| report(full, cx, has_others))).await != Ok(true) {
+                return;
+            }
+            sleep(RETRY_INTERVAL).await;
+        }
+    });
+}
+
 /// Joins through the seeds and resolves their names periodically, until the node stops. A name that fails to resolve keeps its
 /// previous addresses.
 pub(crate) fn keep_joining(node: &Node, seeds: Vec<String>) -> impl Future<Output = ()> + Send + 'static {

@@ -8,7 +8,7 @@ use bruit_node::Node;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use tokio::sync::oneshot;
-#[cfg(any(feature = "kv", feature = "ring"))]
+#[cfg(any(feature = "kv", feature = "ring", feature = "service"))]
 use tokio::sync::watch;
 
 type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send + Sync>>;
@@ -57,11 +57,11 @@ impl<R: Send + Sync + 'static> Request<R> {
 }
 
 /// Makes [`watch::Receiver::changed`] pollable.
-#[cfg(any(feature = "kv", feature = "ring"))]
+#[cfg(any(feature = "kv", feature = "ring", feature = "service"))]
 #[derive(Default)]
 pub(crate) struct ChangeWaiter(Option<BoxFuture<Result<(), Stopped>>>);
 
-#[cfg(any(feature = "kv", feature = "ring"))]
+#[cfg(any(feature = "kv", feature = "ring", feature = "service"))]
 impl ChangeWaiter {
     /// Polls until `receiver` has an unseen value or its sender is dropped. The caller must mark the value as seen.
     pub(crate) fn poll<T: Send + Sync + 'static>(

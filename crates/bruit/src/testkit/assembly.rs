@@ -15,6 +15,9 @@ pub(super) struct Assembly {
     settings: FeatureSettings,
     /// The seeds of the node that starts next.
     pub(super) seeds: Vec<String>,
+    /// The services with which each node starts.
+    #[cfg(feature = "service")]
+    pub(super) services: BTreeMap<PeerId, Vec<crate::features::service::Service>>,
     /// The latest process of each node.
     pub(super) processes: BTreeMap<PeerId, Rc<Process>>,
 }
@@ -31,7 +34,11 @@ pub(super) struct Process {
 impl Assembly {
     fn add_features(&mut self, full: Full, local: &mut Local) -> Full {
         let (membership, tags) = (full.core().membership(), local.record.tags());
-        let plan = Plan { settings: &self.settings, membership, tags, seeds: &self.seeds, has_disk: true };
+        #[cfg_attr(not(feature = "service"), allow(unused_mut))]
+        let mut settings = self.settings.clone();
+        #[cfg(feature = "service")]
+        self.services.get(&local.record.id()).into_iter().flatten().for_each(|service| settings.add_service(service.clone()));
+        let plan = Plan { settings: &settings, membership, tags, seeds: &self.seeds, has_disk: true };
         let mut features = Features::prepare(&plan).unwrap_or_else(|error| panic!("cannot start a simulated node: {error}"));
         features.restore(local.record.id(), &mut local.restored);
         let mut process = Process::default();

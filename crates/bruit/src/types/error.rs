@@ -18,6 +18,10 @@ pub enum StartError {
     /// The named feature requires full membership, but the node is configured for partial membership.
     #[error("{0} requires full membership, but this node uses partial membership; disable it or change the membership mode")]
     Partial(&'static str),
+    /// There are too many services, or one is too large.
+    #[cfg(feature = "service")]
+    #[error(transparent)]
+    Service(#[from] bruit_stacks::service::ServiceError),
     /// The bind address cannot be parsed or resolved.
     #[error("cannot resolve the bind address {address:?} ({source}); expected host:port, such as 0.0.0.0:7946")]
     Resolve {

@@ -19,6 +19,7 @@ mod multicast;
 mod programs;
 mod query;
 mod ring;
+mod service;
 mod slots;
 mod small_packets;
 mod state;

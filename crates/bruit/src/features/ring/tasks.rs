@@ -4,9 +4,8 @@
 use super::{Config, RingSnapshot, Role};
 use crate::node::Node;
 use crate::node::member_watch::affects_members;
-use crate::node::seeds::OwnAddresses;
+use crate::node::seeds::report_other_seeds;
 use crate::runtime::handle::CommandSender;
-use crate::runtime::resolve::resolve_all;
 use crate::runtime::subscribers::{Events, Subscribers};
 use crate::types::event::Event;
 use bruit_proto::PeerId;
@@ -16,13 +15,7 @@ use bruit_stacks::swim::{Member, Status};
 use std::collections::BTreeSet;
 use std::mem::discriminant;
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep};
-
-/// The interval between lookups of the seeds, until the node has discovered the cluster.
-const LOOKUP_INTERVAL: Duration = Duration::from_secs(5);
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The tasks of a ring member whose node has not started yet.
 pub(super) struct Tasks {
@@ -43,11 +36,12 @@ impl Tasks {
 
     pub(super) fn spawn(self, node: &Node, seeds: Vec<String>) {
         let commands = node.handle().commands().clone();
-        tokio::spawn(compute(commands.clone(), self.config, node.events(), self.snapshot, self.failed));
+        tokio::spawn(compute(commands, self.config, node.events(), self.snapshot, self.failed));
         tokio::spawn(relay_health(self.role, Arc::clone(node.handle().subscribers())));
-        if !seeds.is_empty() {
-            tokio::spawn(check_seeds(commands, OwnAddresses::of(node), seeds));
-        }
+        report_other_seeds(node, seeds, |full, _, has_others| {
+            full.set_ring_awaiting_seeds(has_others);
+            full.ring_control().is_some_and(|control| !control.is_discovered())
+        });
     }
 }
 
@@ -128,20 +122,5 @@ async fn relay_health(mut role: watch::Receiver<Role>, subscribers: Arc<Subscrib
     while let Ok(health) = role.wait_for(|role| discriminant(&role.health) != reported).await.map(|role| role.health.clone()) {
         reported = discriminant(&health);
         subscribers.publish(&Event::Ring(health));
-    }
-}
-
-/// Reports whether the seeds may lead to another node, until the node has discovered the cluster.
-async fn check_seeds(commands: CommandSender<Full>, own: OwnAddresses, seeds: Vec<String>) {
-    loop {
-        let is_awaiting = !own.are_all_of(&resolve_all(&seeds, Instant::now() + LOOKUP_TIMEOUT).await);
-        let is_discovered = commands.call(move |node, now| {
-            node.command(now, |full, _| full.set_ring_awaiting_seeds(is_awaiting));
-            node.protocol().ring_control().is_none_or(|control| control.is_discovered())
-        });
-        if is_discovered.await != Ok(false) {
-            return;
-        }
-        sleep(LOOKUP_INTERVAL).await;
     }
 }

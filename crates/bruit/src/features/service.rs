@@ -1,0 +1,153 @@
+//! Service discovery without servers: each node publishes its own instances, and holds a catalog of everyone's.
+//!
+//! ```
+//! use bruit::Node;
+//! use bruit::service::Service;
+//!
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! let server = Node::bind("127.0.0.1:0").name("web-1").service(Service::new("web", 8080)?).start().await?;
+//! let seed = server.local_addr().to_string();
+//! let client = Node::bind("127.0.0.1:0").name("client").state(bruit::StateConfig::default()).seeds([seed]).start().await?;
+//!
+//! let mut web = client.services().watch("web");
+//! let resolved = web.next().await.expect("the node is running")?;
+//! assert_eq!((resolved.instances()[0].node(), resolved.instances()[0].port()), ("web-1", 8080));
+//! # Ok(()) }
+//! ```
+//!
+//! An instance is healthy if its [`Status`] is passing and its member is alive or suspect. The library runs no health checks: the
+//! application reports a new status by registering the service again.
+//!
+//! # Availability
+//!
+//! * A node that has seeds or remembered peers returns [`ServiceError::NotSynced`] until it has the member list and the state of
+//!   every live member. So does a node that has just merged into a cluster of at least its own size.
+//! * A node that loses all its peers at once keeps its last catalog, marked [stale](Catalog::is_stale), for the time set with
+//!   [`Builder::services_stale_for`](crate::Builder::services_stale_for). It then returns [`ServiceError::NotSynced`] until it
+//!   reaches a member again, or the dead members are [removed](crate::Node::force_leave).
+//! * The loss of a node's only peer counts as a crash of that peer, and a graceful leave takes effect at once.
+
+pub(crate) mod setup;
+mod watch;
+
+pub use bruit_stacks::service::{
+    Catalog, DEFAULT_STALE_FOR, Instance, InvalidService, MAX_INSTANCES, MAX_NAME_LEN, MAX_REASON_LEN, MAX_SERVICES_PER_NODE,
+    MAX_TAG_BYTES, MAX_TAGS, Service, ServiceError, Status,
+};
+pub use watch::ServiceWatch;
+
+use crate::runtime::handle::CommandSender;
+use bruit_proto::Context;
+use bruit_stacks::Full;
+use setup::CatalogReceiver;
+
+/// The healthy instances of a service.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Resolved {
+    instances: Vec<Instance>,
+    is_stale: bool,
+}
+
+impl Resolved {
+    pub(crate) fn new(catalog: &Catalog, name: &str) -> Resolved {
+        let instances = catalog.instances(name).iter().filter(|instance| instance.is_healthy()).cloned().collect();
+        Resolved { instances, is_stale: catalog.is_stale() }
+    }
+
+    /// Returns the healthy instances, sorted by node name.
+    pub fn instances(&self) -> &[Instance] {
+        &self.instances
+    }
+
+    /// Returns whether the node appears to be cut off from the cluster, so that this is its last known list.
+    pub fn is_stale(&self) -> bool {
+        self.is_stale
+    }
+}
+
+/// A handle to service discovery, returned by [`Node::services`](crate::Node::services). It does not keep the node running.
+#[derive(Clone)]
+pub struct Services {
+    commands: CommandSender<Full>,
+    /// The node's catalog, or the reason why it will never have one.
+    catalog: Result<CatalogReceiver, ServiceError>,
+}
+
+impl Services {
+    /// Adds or replaces this node's instance of a service. Nothing is sent if it is unchanged. The node need not be synced.
+    ///
+    /// The registration ends with the process. Services that should survive a restart without a gap belong in
+    /// [`Builder::service`](crate::Builder::service).
+    ///
+    /// # Errors
+    /// Returns [`ServiceError`] if a limit is reached, services are unavailable on this node, or it has stopped. Nothing is
+    /// changed.
+    ///
+    /// # Cancel safety
+    /// The service may or may not have been registered.
+    pub async fn register(&self, service: Service) -> Result<(), ServiceError> {
+        self.command(move |full, cx| full.register_service(cx, &service)).await
+    }
+
+    /// Removes this node's instance of a service. Returns whether there was one.
+    ///
+    /// # Errors
+    /// Returns [`ServiceError`] if services are unavailable on this node, or it has stopped.
+    ///
+    /// # Cancel safety
+    /// The service may or may not have been removed.
+    pub async fn deregister(&self, name: &str) -> Result<bool, ServiceError> {
+        let name = name.to_owned();
+        self.command(move |full, cx| full.deregister_service(cx, &name)).await
+    }
+
+    /// Returns the current catalog. This takes constant time and does not involve the node's task.
+    ///
+    /// # Errors
+    /// Returns [`ServiceError`] if the node is [not synced](self#availability), services are unavailable on it, or it has stopped.
+    pub fn catalog(&self) -> Result<Catalog, ServiceError> {
+        let receiver = self.catalog.as_ref().map_err(Clone::clone)?;
+        receiver.has_changed().map_err(|_| ServiceError::Stopped)?;
+        receiver.borrow().clone().ok_or(ServiceError::NotSynced)
+    }
+
+    /// Returns the healthy instances of a service. An unknown service has none.
+    ///
+    /// # Errors
+    /// Fails like [`catalog`](Services::catalog).
+    pub fn resolve(&self, name: &str) -> Result<Resolved, ServiceError> {
+        Ok(Resolved::new(&self.catalog()?, name))
+    }
+
+    /// Watches the healthy instances of a service.
+    pub fn watch(&self, name: &str) -> ServiceWatch {
+        ServiceWatch::new(name, self.catalog.clone())
+    }
+
+    /// Waits until the result of [`catalog`](Services::catalog) has changed since this handle was created or last returned from
+    /// this method.
+    ///
+    /// # Errors
+    /// Returns [`ServiceError`] if it can no longer change, because services are unavailable on this node or it has stopped.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe.
+    pub async fn changed(&mut self) -> Result<(), ServiceError> {
+        self.catalog.as_mut().map_err(|error| error.clone())?.changed().await.map_err(|_| ServiceError::Stopped)
+    }
+
+    async fn command<R: Send + 'static>(
+        &self,
+        f: impl FnOnce(&mut Full, &mut Context<'_, Full>) -> Result<R, ServiceError> + Send + 'static,
+    ) -> Result<R, ServiceError> {
+        self.catalog.as_ref().map_err(Clone::clone)?;
+        self.commands.call(move |node, now| node.command(now, f)).await.map_err(|_| ServiceError::Stopped)?
+    }
+}
+
+impl std::fmt::Debug for Services {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Services").finish_non_exhaustive()
+    }
+}

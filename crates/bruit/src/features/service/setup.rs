@@ -1,0 +1,117 @@
+//! Enables service discovery on a node.
+
+use super::{Catalog, DEFAULT_STALE_FOR, Service, ServiceError, Services};
+use crate::features::state::setup::{Required, is_in_use};
+use crate::features::{Feature, Plan, Prepared};
+use crate::node::Node;
+use crate::node::extension::{Extension, Extensions, FeatureSettings};
+use crate::node::seeds::report_other_seeds;
+use crate::node::settings::Builder;
+use crate::runtime::driver::Local;
+use crate::types::error::StartError;
+use bruit_stacks::service::check_initial;
+use bruit_stacks::{Full, Membership, state};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+
+/// The latest catalog, or `None` while the node is not synced. The sender lives in the protocol stack, so the channel closes when
+/// the node stops.
+pub(super) type CatalogReceiver = watch::Receiver<Option<Catalog>>;
+
+#[derive(Clone, Debug, Default)]
+struct Initial(Vec<Service>);
+
+#[derive(Debug)]
+struct StaleFor(Duration);
+
+impl FeatureSettings {
+    pub(crate) fn add_service(&mut self, service: Service) {
+        let mut initial = self.get::<Initial>().cloned().unwrap_or_default();
+        initial.0.retain(|other| other.name() != service.name());
+        initial.0.push(service);
+        self.set(initial);
+        self.set(Required);
+    }
+
+    pub(crate) fn set_services_stale_for(&mut self, duration: Duration) {
+        self.set(StaleFor(duration));
+        self.set(Required);
+    }
+}
+
+impl Builder {
+    /// Adds a [service](crate::service) that the node offers from its start, or replaces the one with the same name. If the node
+    /// restarts before it is declared dead, peers see no gap in such a service. This also enables [`state`](Builder::state).
+    ///
+    /// The node does not know the cluster yet, so [`MAX_INSTANCES`](crate::service::MAX_INSTANCES) is not checked.
+    pub fn service(mut self, service: Service) -> Builder {
+        self.features.add_service(service);
+        self
+    }
+
+    /// Sets how long a node that has lost all its peers at once keeps its last list of [services](crate::service), marked stale.
+    /// The default is five minutes. This also enables [`state`](Builder::state), unless the node uses partial membership.
+    pub fn services_stale_for(mut self, duration: Duration) -> Builder {
+        self.features.set_services_stale_for(duration);
+        self
+    }
+}
+
+impl Node {
+    /// Returns a handle to [service discovery](crate::service), which [`Builder::service`] and [`Builder::state`] enable.
+    pub fn services(&self) -> Services {
+        let mut catalog = self.extension::<Source>().map_or(Err(ServiceError::Disabled), |source| source.0.clone());
+        if let Ok(receiver) = &mut catalog {
+            receiver.mark_unchanged();
+        }
+        Services { commands: self.handle().commands().clone(), catalog }
+    }
+}
+
+#[derive(Debug)]
+struct Source(Result<CatalogReceiver, ServiceError>);
+
+impl Extension for Source {}
+
+pub(in crate::features) fn prepare(plan: &Plan<'_>) -> Prepared {
+    let Initial(services) = plan.settings.get().cloned().unwrap_or_default();
+    if plan.membership == Membership::Partial {
+        return if services.is_empty() { Ok(Some(Box::new(Partial))) } else { Err(StartError::Partial("service discovery")) };
+    }
+    if !is_in_use(plan.settings) {
+        return Ok(None);
+    }
+    check_initial(&services, plan.settings.get::<Arc<state::Config>>().cloned().unwrap_or_default().value)?;
+    let stale_for = plan.settings.get::<StaleFor>().map_or(DEFAULT_STALE_FOR, |setting| setting.0);
+    Ok(Some(Box::new(Setup { services, stale_for, seeds: plan.seeds.to_vec() })))
+}
+
+/// A node with partial membership, which refuses all calls.
+struct Partial;
+
+impl Feature for Partial {
+    fn install(&mut self, full: Full, _: &Local, extensions: &mut Extensions) -> Full {
+        extensions.add(Source(Err(ServiceError::PartialMembership)));
+        full
+    }
+}
+
+struct Setup {
+    services: Vec<Service>,
+    stale_for: Duration,
+    seeds: Vec<String>,
+}
+
+impl Feature for Setup {
+    fn install(&mut self, full: Full, _: &Local, extensions: &mut Extensions) -> Full {
+        let (sender, receiver) = watch::channel(None);
+        extensions.add(Source(Ok(receiver)));
+        let listener = Box::new(move |catalog| _ = sender.send_replace(catalog));
+        full.with_services(std::mem::take(&mut self.services), self.stale_for, !self.seeds.is_empty(), listener)
+    }
+
+    fn start(self: Box<Self>, node: &Node) {
+        report_other_seeds(node, self.seeds, Full::set_services_awaiting_seeds);
+    }
+}

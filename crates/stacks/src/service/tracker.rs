@@ -1,0 +1,229 @@
+//! Keeps the catalog in step with membership and endpoint state. Only the members and keys that have changed are read.
+//!
+//! The limits of endpoint state bound all tables here. [`MAX_INSTANCES`](super::MAX_INSTANCES) is not applied to received
+//! instances, because nodes would then disagree about which ones to leave out.
+
+use super::availability::{Availability, Phase, STATE_TIMEOUT, is_complete};
+use super::{Catalog, Instance, Service, encoding};
+use crate::{Event, FullEvent};
+use bruit_proto::{Duration, PeerId, Record, Time};
+use bruit_state::{self as state, HeartBeat, State};
+use bruit_swim::{Member, Status, Swim};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// How long the instances of a dead member stay listed as unhealthy, so that operators can see what is missing.
+const DEAD_RETENTION: Duration = Duration::from_secs(3600);
+const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
+
+/// What the catalog is derived from.
+#[derive(Clone, Copy)]
+struct Sources<'a> {
+    swim: &'a Swim,
+    state: &'a State,
+    now: Time,
+}
+
+/// What endpoint state shows about one instance.
+enum Evidence {
+    Present(Service),
+    Absent,
+    /// The member has restarted, and its record or some of its state has not arrived yet.
+    Pending,
+}
+
+impl Sources<'_> {
+    fn evidence(self, member: &Member, name: &str) -> Evidence {
+        let Some(endpoint) = self.state.endpoint(member.id()) else { return Evidence::Absent };
+        let value = self.state.get(member.id(), &encoding::key(name));
+        match value.and_then(|value| encoding::decode(name, &value.value)) {
+            Some(published) if published.is_from(member.record.session()) => Evidence::Present(published.service),
+            Some(_) => Evidence::Pending,
+            None if is_complete(endpoint) || endpoint.status == state::Status::Removed => Evidence::Absent,
+            None if member.id() == self.swim.me().id() => Evidence::Absent,
+            None => Evidence::Pending,
+        }
+    }
+
+    fn heartbeat(self, peer: PeerId) -> Option<HeartBeat> {
+        self.state.endpoint(peer).map(|endpoint| endpoint.heart_beat)
+    }
+}
+
+/// A restarted member whose previous instances stay listed until its new ones are known.
+struct Restart {
+    until: Time,
+    /// The heartbeat at the last check. It changes when the new state is complete, which no event reports.
+    heartbeat: Option<HeartBeat>,
+}
+
+pub(crate) struct Tracker {
+    catalog: Catalog,
+    availability: Availability,
+    /// The members that the catalog lists as up.
+    members: BTreeMap<PeerId, Arc<Record>>,
+    /// The listed instances, by member and service.
+    instances: BTreeMap<PeerId, BTreeMap<Arc<str>, Instance>>,
+    /// The number of listed instances whose member is up.
+    count_up: usize,
+    restarts: BTreeMap<PeerId, Restart>,
+    /// When the instances of dead members are next checked for expiry.
+    next_sweep: Option<Time>,
+    changed_members: Vec<PeerId>,
+    changed_keys: Vec<(PeerId, Arc<str>)>,
+    /// The digest of the local record and whether the node is leaving, whose changes no event reports.
+    local: Option<(u64, bool)>,
+    has_changed: bool,
+}
+
+impl Tracker {
+    pub(super) fn new(stale_for: Duration, has_seeds: bool) -> Tracker {
+        Tracker {
+            catalog: Catalog::empty(),
+            availability: Availability::new(stale_for, has_seeds),
+            members: BTreeMap::new(),
+            instances: BTreeMap::new(),
+            count_up: 0,
+            restarts: BTreeMap::new(),
+            next_sweep: None,
+            changed_members: Vec::new(),
+            changed_keys: Vec::new(),
+            local: None,
+            has_changed: false,
+        }
+    }
+
+    /// Returns the catalog, or `None` if the node is not synced.
+    pub(super) fn catalog(&self) -> Option<Catalog> {
+        (self.availability.phase() != Phase::Syncing).then(|| self.catalog.clone())
+    }
+
+    pub(super) fn count_on(&self, peer: PeerId) -> usize {
+        self.instances.get(&peer).map_or(0, BTreeMap::len)
+    }
+
+    pub(super) fn count_up(&self) -> usize {
+        self.count_up
+    }
+
+    pub(super) fn set_awaiting_seeds(&mut self, is_awaiting: bool) -> bool {
+        self.availability.set_awaiting_seeds(is_awaiting)
+    }
+
+    /// Notes what an event has changed, for the next call of [`advance`](Tracker::advance).
+    pub(super) fn observe(&mut self, event: &FullEvent) {
+        match event {
+            FullEvent::Core(Event::Member { peer, .. }) => self.changed_members.push(*peer),
+            FullEvent::Also(state::Event::Changed { node, key, .. }) if !key.is_shared() => {
+                self.changed_keys.extend(encoding::service_name(&key.name).map(|name| (*node, name.into())));
+            }
+            _ => {}
+        }
+    }
+
+    /// Applies the changes of a turn. Returns whether the result of [`catalog`](Tracker::catalog) has changed.
+    pub(super) fn advance(&mut self, swim: &Swim, state: &State, now: Time) -> bool {
+        let (sources, me, before) = (Sources { swim, state, now }, swim.me(), self.availability.phase());
+        let local = Some((me.record.digest(), swim.is_leaving()));
+        if std::mem::replace(&mut self.local, local) != local {
+            self.update_member(sources, me.id());
+        }
+        for peer in std::mem::take(&mut self.changed_members).into_iter().filter(|peer| *peer != me.id()) {
+            self.availability.on_member(swim, peer, self.members.contains_key(&peer), now);
+            self.update_member(sources, peer);
+        }
+        for (peer, name) in std::mem::take(&mut self.changed_keys) {
+            self.update_instance(sources, peer, &name);
+        }
+        let mut due = self.availability.advance(swim, state, now);
+        self.add_due_members(sources, &mut due);
+        for peer in due {
+            self.update_member(sources, peer);
+        }
+        let phase = self.availability.phase();
+        self.catalog.is_stale = matches!(phase, Phase::Stale { .. });
+        (std::mem::take(&mut self.has_changed) && phase != Phase::Syncing) || phase != before
+    }
+
+    fn add_due_members(&mut self, sources: Sources<'_>, due: &mut BTreeSet<PeerId>) {
+        for (peer, restart) in &self.restarts {
+            if sources.now >= restart.until || sources.heartbeat(*peer) != restart.heartbeat {
+                due.insert(*peer);
+            }
+        }
+        if self.next_sweep.take_if(|at| *at <= sources.now).is_some() {
+            due.extend(self.instances.keys().filter(|peer| !self.members.contains_key(peer)));
+        }
+    }
+
+    /// Updates the address of a member and all its instances.
+    fn update_member(&mut self, sources: Sources<'_>, peer: PeerId) {
+        let record = sources.swim.member(peer).filter(|member| self.availability.is_up(member)).map(|member| &member.record);
+        let old = match record {
+            Some(record) => self.members.insert(peer, Arc::clone(record)),
+            None => self.members.remove(&peer),
+        };
+        if let Some(named) = record.or(old.as_ref()).filter(|_| record != old.as_ref()) {
+            self.catalog.set_node(named.name(), record.cloned());
+            self.has_changed = true;
+        }
+        let values = sources.state.endpoint(peer).into_iter().flat_map(|endpoint| endpoint.values());
+        let published = values.filter(|(key, _)| !key.is_shared()).filter_map(|(key, _)| encoding::service_name(&key.name));
+        let listed = self.instances.get(&peer).into_iter().flat_map(BTreeMap::keys).cloned();
+        let names: BTreeSet<Arc<str>> = published.map(Arc::from).chain(listed).collect();
+        let mut is_pending = false;
+        for name in names {
+            is_pending |= self.update_instance(sources, peer, &name);
+        }
+        match self.restarts.get_mut(&peer) {
+            Some(restart) if is_pending => restart.heartbeat = sources.heartbeat(peer),
+            _ => _ = self.restarts.remove(&peer),
+        }
+    }
+
+    /// Updates one instance. Returns whether that of an earlier process stays listed for now.
+    fn update_instance(&mut self, sources: Sources<'_>, peer: PeerId, name: &str) -> bool {
+        let old = self.instances.get(&peer).and_then(|instances| instances.get(name)).cloned();
+        let is_retained = |member: &Member| member.status == Status::Dead && sources.now.since(member.since) < DEAD_RETENTION;
+        let Some(member) = sources.swim.member(peer).filter(|member| self.availability.is_up(member) || is_retained(member))
+        else {
+            self.replace(peer, old, None);
+            return false;
+        };
+        let is_up = self.availability.is_up(member);
+        let (new, is_pending) = match (sources.evidence(member, name), &old) {
+            (Evidence::Present(service), _) => (Some(Instance::new(&member.record, service, is_up)), false),
+            (Evidence::Pending, Some(old)) if self.await_restart(sources, peer) => {
+                (Some(if is_up { old.clone() } else { old.with_member_down() }), true)
+            }
+            (Evidence::Pending | Evidence::Absent, _) => (None, false),
+        };
+        if new.is_some() && !is_up {
+            self.next_sweep.get_or_insert(sources.now + SWEEP_INTERVAL);
+        }
+        self.replace(peer, old, new);
+        is_pending
+    }
+
+    /// Begins or continues to wait for the state of a restarted member. Returns `false` once the wait has timed out.
+    fn await_restart(&mut self, sources: Sources<'_>, peer: PeerId) -> bool {
+        let restart = Restart { until: sources.now + STATE_TIMEOUT, heartbeat: sources.heartbeat(peer) };
+        sources.now < self.restarts.entry(peer).or_insert(restart).until
+    }
+
+    fn replace(&mut self, peer: PeerId, old: Option<Instance>, new: Option<Instance>) {
+        let Some(changed) = new.as_ref().or(old.as_ref()).filter(|_| old != new) else { return };
+        let count = |instance: &Option<Instance>| usize::from(instance.as_ref().is_some_and(Instance::is_member_up));
+        self.count_up = self.count_up + count(&new) - count(&old);
+        self.catalog.set_instance(changed.service(), changed.node(), new.clone());
+        let listed = self.instances.entry(peer).or_default();
+        match &new {
+            Some(new) => listed.insert(new.shared_name(), new.clone()),
+            None => listed.remove(changed.service()),
+        };
+        if listed.is_empty() {
+            self.instances.remove(&peer);
+        }
+        self.has_changed = true;
+    }
+}
