@@ -6,8 +6,9 @@
 #   kubectl rollout status statefulset/bruit
 #   kubectl exec bruit-0 -- bruit members
 #
-# This needs an image with `bruit` on its PATH, and a default storage class. A pod is ready when it has the key-value data and is in
-# contact with another member. The first pod and the last survivor are ready alone, since the service resolves to no other pod.
+# This needs the image of contrib/container/Containerfile, and a default storage class. A pod is ready when it has the key-value
+# data and is in contact with another member. The first pod and the last survivor are ready alone, since the service resolves to no
+# other pod.
 apiVersion: v1
 kind: Service
 metadata:

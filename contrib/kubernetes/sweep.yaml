@@ -8,7 +8,7 @@
 # This needs an image with `bruit` on its PATH, and a volume claim that several pods can write to. A restarted pod runs only the
 # missing runs. `completions` must equal the number of shards. The `kubectl wait` returns when the job has either completed or
 # failed; the report of a failed job is marked as unfinished. To extend the sweep, delete both jobs, add runs or values, and apply
-# this file again.
+# this file again. To build the image from contrib/container/Containerfile, pass `--build-arg FEATURES=lab`.
 apiVersion: batch/v1
 kind: Job
 metadata:

@@ -1,10 +1,12 @@
 //! Checks of the repository against the rules stated in ARCHITECTURE.md and the other documents.
 
 mod documents;
+mod health_checks;
 mod imports;
 mod layers;
 mod licences;
 mod problems;
-mod repository;
+pub(crate) mod repository;
+mod scripts;
 mod surface;
 mod tidy;

@@ -150,6 +150,7 @@ pages! {
     readme "README.md" 1
     gossip "docs/gossip.md" 2
     agent "docs/agent.md" 3
+    operations "docs/operations.md" 26
     settings "docs/settings.md" 4
     events "docs/events.md" 5
     handlers "docs/handlers.md" 21

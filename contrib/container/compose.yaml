@@ -1,0 +1,65 @@
+# Three agents with a generated key, and a Prometheus server at http://127.0.0.1:9090 that evaluates the alert rules:
+#
+#   cd contrib/container
+#   docker compose build key
+#   docker compose up --detach
+#   docker compose exec bruit-1 bruit members
+#
+# `docker compose down` keeps the key and the data. With `--volumes` it deletes them.
+name: bruit
+
+x-agent: &agent
+  image: localhost/bruit
+  pull_policy: never
+  command:
+    - agent
+    - --bind=0.0.0.0:7946
+    - --join=bruit-1:7946,bruit-2:7946,bruit-3:7946
+    - --key-file=/etc/bruit/cluster.key
+    - --data-dir=/var/lib/bruit
+    - --metrics=0.0.0.0:9946
+  depends_on:
+    key:
+      condition: service_completed_successfully
+  healthcheck:
+    test: [CMD, bruit, wait, --ready, --timeout=2s]
+    interval: 5s
+    start_period: 1m
+  restart: unless-stopped
+  # Longer than `leave_within` (10 s), in which an agent hands over its data and leaves.
+  stop_grace_period: 20s
+
+services:
+  # Generates the cluster key at the first start.
+  key:
+    image: localhost/bruit
+    build:
+      context: ../..
+      dockerfile: contrib/container/Containerfile
+    entrypoint: [sh, -c, "test -e /etc/bruit/cluster.key || bruit keys generate --out /etc/bruit/cluster.key"]
+    volumes: ["key:/etc/bruit"]
+
+  # The host name is the node name, so a recreated container rejoins as the same member.
+  bruit-1:
+    <<: *agent
+    hostname: bruit-1
+    volumes: ["key:/etc/bruit:ro", "data-1:/var/lib/bruit"]
+  bruit-2:
+    <<: *agent
+    hostname: bruit-2
+    volumes: ["key:/etc/bruit:ro", "data-2:/var/lib/bruit"]
+  bruit-3:
+    <<: *agent
+    hostname: bruit-3
+    volumes: ["key:/etc/bruit:ro", "data-3:/var/lib/bruit"]
+
+  prometheus:
+    image: docker.io/prom/prometheus
+    ports: ["127.0.0.1:9090:9090"]
+    volumes: ["../prometheus:/etc/prometheus:ro"]
+
+volumes:
+  key:
+  data-1:
+  data-2:
+  data-3:

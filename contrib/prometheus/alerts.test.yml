@@ -1,0 +1,176 @@
+# Each alert must stay silent at first, and then fire only for the faulty agent or cluster.
+rule_files:
+  - alerts.yml
+
+tests:
+  - interval: 1m
+    input_series:
+      - { series: 'up{job="bruit", instance="a"}', values: 1 0x10 }
+      - { series: 'up{job="bruit", instance="b"}', values: 1x10 }
+      - { series: 'up{job="other", instance="c"}', values: 0x10 }
+    alert_rule_test:
+      - { alertname: BruitAgentDown, eval_time: 2m }
+      - alertname: BruitAgentDown
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: { job: bruit, instance: a, severity: critical }
+            exp_annotations:
+              summary: "a cannot be scraped"
+              description: "Check that the agent is running and that its --metrics address is reachable."
+
+  - interval: 1m
+    input_series:
+      - { series: 'process_start_time_seconds{job="bruit", instance="a"}', values: 0+60x10 }
+      - { series: 'process_start_time_seconds{job="bruit", instance="b"}', values: 0 60x10 }
+    alert_rule_test:
+      - { alertname: BruitAgentRestarting, eval_time: 3m }
+      - alertname: BruitAgentRestarting
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: { job: bruit, instance: a, severity: warning }
+            exp_annotations:
+              summary: "a restarts repeatedly"
+              description: "Its log gives the reason for each exit."
+
+  - interval: 1m
+    input_series:
+      - { series: 'bruit_ready{job="bruit", instance="a"}', values: 0x15 }
+      - { series: 'bruit_ready{job="bruit", instance="b"}', values: 0x5 1x10 }
+    alert_rule_test:
+      - { alertname: BruitAgentNotReady, eval_time: 9m }
+      - alertname: BruitAgentNotReady
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: { job: bruit, instance: a, severity: critical }
+            exp_annotations:
+              summary: "a is not ready"
+              description: "`bruit health` on that agent prints the cause and the remedy."
+
+  - interval: 1m
+    input_series:
+      - { series: 'bruit_health_check{job="bruit", instance="a", check="stored"}', values: 0x10 }
+      - { series: 'bruit_health_check{job="bruit", instance="a", check="space"}', values: 1x10 }
+      - { series: 'bruit_health_check{job="bruit", instance="a", check="punctual"}', values: 0x10 }
+    alert_rule_test:
+      - { alertname: BruitHealthCheckFailing, eval_time: 4m }
+      - alertname: BruitHealthCheckFailing
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: { job: bruit, instance: a, check: stored, severity: warning }
+            exp_annotations:
+              summary: "a fails the health check stored"
+              description: "`bruit health` on that agent prints the cause and the remedy."
+
+  - interval: 1m
+    input_series:
+      - { series: 'bruit_health_check{job="bruit", instance="a", check="punctual"}', values: 1x10 0 0 0 1 0x10 }
+      - { series: 'bruit_health_check{job="bruit", instance="b", check="punctual"}', values: 1x10 0 1x14 }
+    alert_rule_test:
+      - { alertname: BruitAgentOverloaded, eval_time: 14m }
+      - alertname: BruitAgentOverloaded
+        eval_time: 24m
+        exp_alerts:
+          - exp_labels: { job: bruit, instance: a, check: punctual, severity: warning }
+            exp_annotations:
+              summary: "a keeps missing probes"
+              description: "Check the load and the network of its machine."
+
+  - interval: 1m
+    input_series:
+      - { series: 'bruit_members{job="bruit", instance="a", state="dead"}', values: 0 1x10 }
+      - { series: 'bruit_members{job="bruit", instance="b", state="dead"}', values: 0 1x10 }
+    alert_rule_test:
+      - { alertname: BruitMembersDead, eval_time: 5m }
+      - alertname: BruitMembersDead
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: { job: bruit, severity: warning }
+            exp_annotations:
+              summary: "Members of bruit have failed"
+              description: "`bruit members --status dead` lists them. Restart them, or remove them with `bruit force-leave`."
+
+  - interval: 1m
+    input_series:
+      - { series: 'bruit_suspicions_total{job="bruit", instance="a", result="refuted"}', values: 0+0x15 2+2x15 }
+    alert_rule_test:
+      - { alertname: BruitMembersFlapping, eval_time: 18m }
+      - alertname: BruitMembersFlapping
+        eval_time: 29m
+        exp_alerts:
+          - exp_labels: { job: bruit, severity: warning }
+            exp_annotations:
+              summary: "Live members of bruit are often suspected"
+              description: "Look for packet loss and overloaded machines. `bruit why NAME` explains a suspicion."
+
+  - interval: 1m
+    input_series:
+      - { series: 'bruit_members{job="bruit", instance="a", state="alive"}', values: 3 1x10 }
+      - { series: 'bruit_members{job="bruit", instance="b", state="alive"}', values: 3 2x10 }
+      - { series: 'bruit_members{job="bruit-partial", instance="c", state="alive"}', values: 5x10 }
+      - { series: 'bruit_members{job="bruit-partial", instance="d", state="alive"}', values: 6x10 }
+      - { series: 'bruit_cluster_size{job="bruit-partial", instance="c"}', values: 100x10 }
+    alert_rule_test:
+      - { alertname: BruitMemberListsDiffer, eval_time: 5m }
+      - alertname: BruitMemberListsDiffer
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: { job: bruit, severity: warning }
+            exp_annotations:
+              summary: "The agents of bruit disagree on the members"
+              description: "The cluster is partitioned, or an agent has not joined. Compare `bruit members` on several agents."
+
+  - interval: 1m
+    input_series:
+      - { series: 'bruit_events_total{job="bruit", instance="a", kind="missed"}', values: 0x3 7x5 }
+      - { series: 'bruit_events_total{job="bruit", instance="a", kind="new"}', values: 0+9x9 }
+    alert_rule_test:
+      - { alertname: BruitEventsMissed, eval_time: 3m }
+      - alertname: BruitEventsMissed
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: { job: bruit, instance: a, kind: missed, severity: warning }
+            exp_annotations:
+              summary: "a has missed events"
+              description: "It fell further behind than the event window. Send fewer events, or raise events.max_rate on all agents, which enlarges the window."
+
+  - interval: 1m
+    input_series:
+      - { series: 'bruit_kv_sync_state{job="bruit", instance="a", state="synced"}', values: 0x20 }
+      - { series: 'bruit_kv_sync_state{job="bruit", instance="a", state="degraded"}', values: 0x20 }
+    alert_rule_test:
+      - { alertname: BruitReplicaNotSynced, eval_time: 14m }
+      - alertname: BruitReplicaNotSynced
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: { job: bruit, instance: a, state: synced, severity: warning }
+            exp_annotations:
+              summary: "The key-value store of a is not synced"
+              description: "Its reads are stale or unavailable. `bruit kv status` shows what it is waiting for."
+
+  - interval: 1m
+    input_series:
+      - { series: 'bruit_kv_bytes{job="bruit", instance="a"}', values: 80x5 81x10 }
+      - { series: 'bruit_kv_max_bytes{job="bruit", instance="a"}', values: 100x16 }
+    alert_rule_test:
+      - { alertname: BruitStoreFilling, eval_time: 10m }
+      - alertname: BruitStoreFilling
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: { job: bruit, severity: warning }
+            exp_annotations:
+              summary: "The key-value store of bruit is over 80 % full"
+              description: "Writes are refused at the limit. Raise kv.max on all agents, or delete values."
+
+  - interval: 1m
+    input_series:
+      - { series: 'bruit_ring_differs{job="bruit", instance="a"}', values: 1x10 }
+      - { series: 'bruit_ring_differs{job="bruit", instance="b"}', values: 1 0x9 }
+    alert_rule_test:
+      - { alertname: BruitRingsDiffer, eval_time: 4m }
+      - alertname: BruitRingsDiffer
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: { job: bruit, instance: a, severity: warning }
+            exp_annotations:
+              summary: "a and another member have different hash rings"
+              description: "A key can have two owners. Compare `bruit ring ls` on several agents."

@@ -1,0 +1,114 @@
+# Alert rules for bruit agents. They expect one scrape job per cluster, with a name that starts with `bruit`.
+# docs/operations.md has the remedy for each health check. Test changes with `promtool test rules alerts.test.yml`.
+groups:
+  - name: bruit
+    rules:
+      - alert: BruitAgentDown
+        expr: up{job=~"bruit.*"} == 0
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} cannot be scraped"
+          description: "Check that the agent is running and that its --metrics address is reachable."
+
+      - alert: BruitAgentRestarting
+        expr: changes(process_start_time_seconds{job=~"bruit.*"}[30m]) > 3
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} restarts repeatedly"
+          description: "Its log gives the reason for each exit."
+
+      - alert: BruitAgentNotReady
+        expr: bruit_ready == 0
+        for: 10m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} is not ready"
+          description: "`bruit health` on that agent prints the cause and the remedy."
+
+      - alert: BruitHealthCheckFailing
+        expr: bruit_health_check{check!="punctual"} == 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} fails the health check {{ $labels.check }}"
+          description: "`bruit health` on that agent prints the cause and the remedy."
+
+      # This check fails briefly after any lost probe, so only its average matters.
+      - alert: BruitAgentOverloaded
+        expr: avg_over_time(bruit_health_check{check="punctual"}[10m]) < 0.5
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} keeps missing probes"
+          description: "Check the load and the network of its machine."
+
+      - alert: BruitMembersDead
+        expr: max by (job) (bruit_members{state="dead"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Members of {{ $labels.job }} have failed"
+          description: "`bruit members --status dead` lists them. Restart them, or remove them with `bruit force-leave`."
+
+      - alert: BruitMembersFlapping
+        expr: max by (job) (increase(bruit_suspicions_total{result="refuted"}[15m])) > 10
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Live members of {{ $labels.job }} are often suspected"
+          description: "Look for packet loss and overloaded machines. `bruit why NAME` explains a suspicion."
+
+      # With partial membership, which exports bruit_cluster_size, each agent lists only its neighbours.
+      - alert: BruitMemberListsDiffer
+        expr: |
+          max by (job) (bruit_members{state="alive"}) != min by (job) (bruit_members{state="alive"})
+          unless on (job) bruit_cluster_size
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The agents of {{ $labels.job }} disagree on the members"
+          description: "The cluster is partitioned, or an agent has not joined. Compare `bruit members` on several agents."
+
+      - alert: BruitEventsMissed
+        expr: increase(bruit_events_total{kind="missed"}[10m]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has missed events"
+          description: "It fell further behind than the event window. Send fewer events, or raise events.max_rate on all agents, which enlarges the window."
+
+      - alert: BruitReplicaNotSynced
+        expr: bruit_kv_sync_state{state="synced"} == 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The key-value store of {{ $labels.instance }} is not synced"
+          description: "Its reads are stale or unavailable. `bruit kv status` shows what it is waiting for."
+
+      - alert: BruitStoreFilling
+        expr: max by (job) (bruit_kv_bytes / bruit_kv_max_bytes) > 0.8
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The key-value store of {{ $labels.job }} is over 80 % full"
+          description: "Writes are refused at the limit. Raise kv.max on all agents, or delete values."
+
+      - alert: BruitRingsDiffer
+        expr: bruit_ring_differs == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} and another member have different hash rings"
+          description: "A key can have two owners. Compare `bruit ring ls` on several agents."

@@ -1,0 +1,59 @@
+//! The Debian package that `contrib/debian/build` makes of the binary under test.
+#![cfg(target_os = "linux")]
+
+use crate::debian::{have, run, skipped};
+use crate::machine::{Machine, assert_exit, text};
+use crate::share::low_priority;
+use std::process::Command;
+
+const BUILD: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../contrib/debian/build");
+const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/agent/package");
+
+/// One test, because building the package takes several seconds.
+#[test]
+fn package_passes_lintian_installs_runs_and_uninstalls() {
+    if let Err(why) = have(&[
+        ("debhelper", "dh"),
+        ("lintian", "lintian"),
+        ("systemd", "systemd-sysusers"),
+        ("curl", "curl"),
+        ("iproute2", "ss"),
+    ]) {
+        return skipped("the Debian package", &why);
+    }
+    let machine = Machine::new();
+    let mut build = low_priority(BUILD);
+    build.args(["--binary", env!("CARGO_BIN_EXE_bruit"), "--out", &machine.path("with space")]).env("CARGO_NET_OFFLINE", "true");
+    // The default, xz, would take a minute for an unoptimised binary.
+    build.env("DPKG_DEB_COMPRESSOR_TYPE", "gzip").env("DPKG_DEB_COMPRESSOR_LEVEL", "1");
+    let package = run(&mut build).unwrap_or_else(|why| panic!("{why}"));
+    let package = package.trim_end();
+
+    let scratch = machine.path("scratch");
+    std::fs::create_dir(&scratch).expect("a directory");
+    let sandbox = |script: &str| {
+        let mut command = Command::new("unshare");
+        command.args(["--mount", "--net", "--pid", "--fork", "--kill-child", "bash", &format!("{SCRIPTS}/sandbox.sh")]);
+        run(command.args([&scratch, package, script]))
+    };
+    match sandbox("/dev/null") {
+        Ok(_) => drop(sandbox(&format!("{SCRIPTS}/lifecycle.sh")).unwrap_or_else(|why| panic!("{why}"))),
+        Err(why) => skipped("installing the Debian package", &why),
+    }
+
+    let lintian = low_priority("lintian").args(["--allow-root", "--fail-on", "error,warning", package]).output();
+    assert_exit(&lintian.expect("lintian runs"), 0);
+}
+
+#[test]
+fn build_script_names_a_wrong_argument() {
+    for (args, cause) in [
+        (&["--binray", "x"][..], "unknown argument --binray"),
+        (&["--out"], "--out needs a value"),
+        (&["--binary=no-such-file"], "no-such-file is not an executable file"),
+    ] {
+        let out = Command::new(BUILD).args(args).output().expect("the script runs");
+        assert_exit(&out, 2);
+        assert!(text(&out.stderr).contains(cause), "{}", text(&out.stderr));
+    }
+}

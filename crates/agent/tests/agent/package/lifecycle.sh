@@ -1,0 +1,59 @@
+#!/usr/bin/env bash
+# Installs, runs, upgrades, removes and purges /tmp/bruit.deb. Run it only through sandbox.sh.
+set -euxo pipefail
+[[ $$ == 1 && -e /tmp/script ]]
+
+# A package database of its own, because other tests may be installing packages on the machine.
+mkdir /tmp/dpkg
+package() { dpkg --admindir /tmp/dpkg --force-depends "$@"; }
+# Container images use these to keep services from starting and to leave out documentation.
+rm -rf /usr/sbin/policy-rc.d /etc/dpkg/dpkg.cfg.d
+# The machine may have its own installation.
+rm -rf /etc/bruit /var/lib/bruit /etc/systemd/system/bruit* /etc/systemd/system/*.wants/bruit* /var/lib/systemd/deb-systemd-*
+sed -i '/^bruit:/d' /etc/passwd /etc/group /etc/shadow /etc/gshadow
+
+# A mock of systemd records what the package asks of it.
+mkdir -p /run/systemd/system
+printf '#!/bin/sh\necho "$*" >>/tmp/systemctl.log\n' >"$(command -v systemctl)"
+requests() { sed -E '/daemon-reload/d; s/--[a-z]+ //g' /tmp/systemctl.log && : >/tmp/systemctl.log; }
+
+# Installing neither enables nor starts the agent.
+package --install /tmp/bruit.deb
+[[ $(requests) == "" && $(find /etc/systemd -name 'bruit*') == "" ]]
+[[ $(getent passwd bruit) == */nologin ]]
+for file in /lib/systemd/system/bruit{,-handle@}.service /usr/share/man/man1/bruit{,-agent,-kv-put}.1.gz \
+    /usr/share/{bash-completion/completions/bruit,zsh/vendor-completions/_bruit,fish/vendor_completions.d/bruit.fish} \
+    /usr/share/doc/bruit/{copyright,operations.md,examples/alerts.yml,examples/dashboard.json}; do
+    test -s "$file"
+done
+zgrep -q '^==== tokio ' /usr/share/doc/bruit/third-party-licences.gz
+
+# The unit's command runs as the package's user, in the directories that systemd would prepare, and listens only on loopback.
+bruit keys generate --out /etc/bruit/cluster.key
+install -d -o bruit -g bruit -m 750 /run/bruit /var/lib/bruit /run/credentials
+install -o bruit -m 400 /etc/bruit/cluster.key /run/credentials/
+start=$(sed -n 's|%S|/var/lib|; s/^ExecStart=//p' /lib/systemd/system/bruit.service)
+CREDENTIALS_DIRECTORY=/run/credentials setpriv --reuid bruit --regid bruit --init-groups sh -c "exec $start" &
+agent=$!
+bruit wait --timeout 2m
+bruit kv put colour blue
+curl -fsS http://127.0.0.1:9946/metrics | grep '^bruit_kv_keys 1$'
+[[ $(ss -Hltun | awk '{ print $5 }' | sort -u | xargs) == "127.0.0.1:7946 127.0.0.1:9946" ]]
+
+# An upgrade keeps edited settings, and restarts the agent only if it is running.
+echo 'log = "warn"' >>/etc/bruit/bruit.toml
+package --install /tmp/bruit.deb
+[[ $(requests) == "try-restart bruit.service" ]]
+grep -q '^log = "warn"$' /etc/bruit/bruit.toml
+
+# Removal stops the services and keeps the settings.
+package --remove bruit
+[[ $(requests) == "stop bruit-handle@*.service bruit.service" ]]
+kill "$agent"
+wait "$agent"
+[[ ! -e /usr/bin/bruit && -e /etc/bruit/bruit.toml ]]
+
+# A purge deletes the settings, but keeps the key and the data and reports them.
+report=$(package --purge bruit)
+[[ ! -e /etc/bruit/bruit.toml && -s /etc/bruit/cluster.key && -s /var/lib/bruit/kv ]]
+[[ $report == *"keeping /etc/bruit/cluster.key"*"keeping /var/lib/bruit"* ]]
