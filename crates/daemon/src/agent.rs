@@ -2,6 +2,7 @@
 
 use super::log::Log;
 use crate::features::aggregate::StandingQueries;
+use crate::features::dns::DnsServer;
 use crate::features::network::NetworkState;
 use crate::features::query::PendingQueries;
 use crate::features::ring::Forwarder;
@@ -49,6 +50,8 @@ pub struct Agent {
     pub(super) pending_queries: PendingQueries,
     /// Forwards requests to the owners of their keys, if `forward` is set.
     pub(super) forwarder: Option<Forwarder>,
+    /// The DNS server, if `dns.address` is set.
+    pub(super) dns: OnceLock<Arc<DnsServer>>,
     /// The API caller that requested the leave. Unset if a signal did.
     pub(super) leave_requested_by: OnceLock<String>,
     /// Whether to skip the handover at shutdown, because the leave request has already completed it or was forced.
@@ -84,6 +87,7 @@ impl Agent {
             started_at: SystemTime::now(),
             standing_queries: StandingQueries::default(),
             pending_queries: PendingQueries::default(),
+            dns: OnceLock::new(),
             leave_requested_by: OnceLock::new(),
             skips_handover: AtomicBool::new(false),
             tags,

@@ -4,6 +4,7 @@
 #![allow(clippy::ptr_arg, reason = "all setting parsers share one signature, and some of them resize the vector")]
 
 pub(crate) mod aggregate;
+pub(crate) mod dns;
 pub(crate) mod encryption;
 pub(crate) mod events;
 pub(crate) mod failure_detection;
@@ -47,6 +48,7 @@ pub(crate) const FEATURES: &[Feature] = &[
     kv::FEATURE,
     ring::FEATURE,
     network::FEATURE,
+    dns::FEATURE,
     http::FEATURE,
     storage::FEATURE,
     process::FEATURE,

@@ -27,6 +27,7 @@ use agent::{Agent, Phase};
 use anyhow::{Context, Result, anyhow};
 use bruit::{CallError, Node, StartError, Starting};
 use bruit_http::{ConnectionLimit, Listener, SHUTDOWN_GRACE_PERIOD, Server, connections};
+use features::dns::DnsServer;
 use features::{FEATURES, tags};
 use futures_util::future::join_all;
 use monitoring::Monitoring;
@@ -105,6 +106,7 @@ struct Listening {
     forward: Option<TcpListener>,
     monitoring: Option<Monitoring>,
     servers: Vec<Server>,
+    dns: Option<Arc<DnsServer>>,
     /// Passes the API routes to the servers once the agent has started.
     routes: watch::Sender<Option<axum::Router>>,
 }
@@ -129,6 +131,7 @@ async fn open(settings: &Settings) -> Result<(Starting, Listening)> {
     let limit = ConnectionLimit::new(connections());
     let (http, forward) = (listen(&settings.http).await?, listen(&settings.ring.forward).await?);
     let metrics = listen(&settings.metrics).await?;
+    let dns = DnsServer::start(&settings.dns)?;
     let at = http.as_ref().map(TcpListener::local_addr).transpose()?;
     let node = bind(settings, forward.as_ref().map(TcpListener::local_addr).transpose()?).await?;
     let socket = socket_path::socket(&socket_path::folder(), node.name());
@@ -136,7 +139,7 @@ async fn open(settings: &Settings) -> Result<(Starting, Listening)> {
     let (router, routes) = startup::router();
     let listeners = [Some(control), http.map(Listener::Tcp)].into_iter().flatten();
     let servers = listeners.map(|at| Server::start(at, Arc::clone(&limit), router.clone(), SHUTDOWN_GRACE_PERIOD)).collect();
-    Ok((node, Listening { socket, http: at, forward, monitoring: metrics.map(Monitoring::start), servers, routes }))
+    Ok((node, Listening { socket, http: at, forward, monitoring: metrics.map(Monitoring::start), servers, dns, routes }))
 }
 
 async fn serve(
@@ -157,6 +160,7 @@ async fn serve(
     let agent = Arc::new(Agent::new(node, options, loaded, log, tags, listening.http, connections()));
     listening.routes.send_replace(Some(api::router(Arc::clone(&agent))));
     listening.monitoring.iter().for_each(|monitoring| monitoring.attach(&agent));
+    listening.dns.iter().for_each(|dns| dns.attach(&agent));
     if let (Some(listener), Some(forwarder)) = (listening.forward.take(), &agent.forwarder) {
         listening.servers.push(forwarder.serve(listener, &agent.loaded().settings));
     }

@@ -30,7 +30,7 @@ pub(crate) use setting::{Setting, Shape};
 pub(crate) use table::{ENCRYPT_MODES, MEMBERSHIPS, PROFILES, SETTINGS, word};
 pub(crate) use value::{normalize_number, parse_duration};
 
-use crate::features::{FEATURES, aggregate, events, ring};
+use crate::features::{FEATURES, aggregate, dns, events, ring};
 use crate::memory_limit::MemoryLimit;
 use anyhow::Result;
 use bruit::{Encrypt, KeyRing, Membership, Profile, Schema, StateConfig};
@@ -78,6 +78,8 @@ pub(crate) struct Settings {
     pub(crate) leave_within: Duration,
     /// The settings of the ring and of request forwarding.
     pub(crate) ring: ring::RingSettings,
+    /// The settings of the DNS server.
+    pub(crate) dns: dns::DnsSettings,
     /// The event dissemination settings.
     pub(crate) events: events::EventSettings,
     /// The gossip and failure detector settings of endpoint state.

@@ -23,7 +23,7 @@ struct Idle {
 }
 
 /// The slot held by one connection. The connection counts as idle unless a [`RequestGuard`] exists for it.
-pub(super) struct Permit {
+pub struct Permit {
     limit: Arc<ConnectionLimit>,
     evicted: Arc<Notify>,
     /// The connection's key in [`Idle::connections`] while it is idle.
@@ -38,7 +38,7 @@ impl ConnectionLimit {
     }
 
     /// Acquires a permit, evicting an idle connection if necessary. Waits if all connections are busy.
-    pub(super) async fn acquire(self: &Arc<Self>) -> Arc<Permit> {
+    pub async fn acquire(self: &Arc<Self>) -> Arc<Permit> {
         let slot = match Arc::clone(&self.free).try_acquire_owned() {
             Ok(slot) => slot,
             Err(_) => {
@@ -66,7 +66,7 @@ impl ConnectionLimit {
 
 impl Permit {
     /// Marks the connection as busy until the returned guard is dropped.
-    pub(super) fn begin_request(self: &Arc<Self>) -> RequestGuard {
+    pub fn begin_request(self: &Arc<Self>) -> RequestGuard {
         if let Some(idle_key) = lock(&self.idle_key).take() {
             lock(&self.limit.idle).connections.remove(&idle_key);
         }
@@ -82,7 +82,7 @@ impl Permit {
     }
 
     /// Completes when the connection must close to make room for a new one.
-    pub(super) async fn evicted(&self) {
+    pub async fn evicted(&self) {
         self.evicted.notified().await;
     }
 }
@@ -96,7 +96,7 @@ impl Drop for Permit {
 }
 
 /// Keeps a connection marked as busy while a request is being served.
-pub(super) struct RequestGuard(Arc<Permit>);
+pub struct RequestGuard(Arc<Permit>);
 
 impl Drop for RequestGuard {
     fn drop(&mut self) {

@@ -12,7 +12,7 @@ mod router;
 mod server;
 
 pub use caller::Caller;
-pub use connection_limit::ConnectionLimit;
+pub use connection_limit::{ConnectionLimit, Permit, RequestGuard};
 pub use descriptors::{connections, raise_descriptors};
 pub use extract::{Body, Path, Query, body_bytes, body_json};
 pub use files::Files;

@@ -17,7 +17,8 @@ type Listener = (&'static str, String, u16);
 fn listeners(settings: &Settings) -> Vec<Listener> {
     let bind = settings.bind.clone().unwrap_or((Ipv4Addr::LOCALHOST.to_string(), None));
     let others = [("http", &settings.http), ("metrics", &settings.metrics), ("forward", &settings.ring.forward)];
-    let others = others.into_iter().filter_map(|(name, at)| Some((name, address::parse(at.as_ref()?).ok()?)));
+    let others = others.into_iter().chain([("dns.address", &settings.dns.address)]);
+    let others = others.filter_map(|(name, at)| Some((name, address::parse(at.as_ref()?).ok()?)));
     [("bind", bind)].into_iter().chain(others).map(|(name, (host, port))| (name, host, port.unwrap_or(0))).collect()
 }
 

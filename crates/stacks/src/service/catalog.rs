@@ -145,6 +145,11 @@ impl Catalog {
         self.nodes.find(name).map(|record| address_of(record))
     }
 
+    /// Returns the names of the members that are alive or suspect, in no particular order.
+    pub fn nodes(&self) -> impl Iterator<Item = &str> {
+        self.nodes.iter().map(Named::name)
+    }
+
     /// Returns the number of instances of all services.
     pub fn len(&self) -> usize {
         self.len

@@ -38,6 +38,7 @@ fn listeners_and_groups_must_not_collide() {
         ("[::]:9000", ("BRUIT_HTTP", "127.0.0.1:9000"), false),
         ("127.0.0.2:9000", ("BRUIT_HTTP", "127.0.0.1:9000"), true),
         ("0.0.0.0:9000", ("BRUIT_HTTP", "[::1]:9000"), true),
+        ("127.0.0.1:9000", ("BRUIT_DNS_ADDRESS", "127.0.0.1:9000"), false),
         ("127.0.0.1:9000", ("BRUIT_HTTP", "239.77.0.1:9001"), false),
         ("0.0.0.0:7947", ("BRUIT_MULTICAST", "239.77.0.1"), false),
         ("127.0.0.1:9000", ("BRUIT_MULTICAST", "ff02::77"), false),

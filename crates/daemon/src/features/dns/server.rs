@@ -1,0 +1,180 @@
+//! Serves DNS over UDP and TCP.
+//!
+//! The server has its own thread and reads snapshots of the catalog, so a flood of queries cannot delay gossip.
+
+use super::answer::answer;
+use super::metrics::Counters;
+use super::response::Transport;
+use super::zone::Zone;
+use super::{DnsSettings, LOG};
+use crate::agent::Agent;
+use anyhow::{Context, Result};
+use bruit::proto::Rng;
+use bruit::service::Services;
+use bruit_http::{ConnectionLimit, Permit, connections};
+use socket2::SockRef;
+use std::hash::{BuildHasher, RandomState};
+use std::io;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::Duration;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream, UdpSocket};
+use tokio::task::yield_now;
+use tokio::time::{sleep, timeout};
+use tracing::info;
+
+/// The size of the receive buffer, which is the largest EDNS size in common use. A longer datagram is cut off.
+const MAX_DATAGRAM: usize = 4_096;
+/// The maximum number of TCP connections. Each holds one request and one response of up to 64 KiB, so 16 MiB in all.
+const MAX_CONNECTIONS: usize = 128;
+/// The size of a connection's send buffer. The kernel would grow it to megabytes for a client that never reads.
+const SEND_BUFFER_SIZE: usize = 64 << 10;
+/// The time in which a TCP client must send its next request and accept the response (RFC 7766, section 6.2.3).
+const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The delay after a socket fails, which usually means that the process is out of file descriptors or memory.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+
+/// The DNS server, which runs until the process exits.
+pub(crate) struct DnsServer {
+    address: SocketAddr,
+    zone: Mutex<Arc<Zone>>,
+    /// Unset until the node has started.
+    services: OnceLock<Services>,
+    pub(super) counters: Counters,
+}
+
+impl DnsServer {
+    /// Binds the sockets, if an address is configured. The server answers SERVFAIL until an agent is [attached](Self::attach).
+    pub(crate) fn start(settings: &DnsSettings) -> Result<Option<Arc<DnsServer>>> {
+        let Some(at) = &settings.address else { return Ok(None) };
+        DnsServer::bind(at, settings).map(Some).with_context(|| format!("cannot serve DNS at {at}"))
+    }
+
+    fn bind(at: &str, settings: &DnsSettings) -> io::Result<Arc<DnsServer>> {
+        let tcp = std::net::TcpListener::bind(at)?;
+        let address = tcp.local_addr()?;
+        let udp = std::net::UdpSocket::bind(address)?;
+        tcp.set_nonblocking(true)?;
+        udp.set_nonblocking(true)?;
+        let zone = Zone { domain: settings.domain.clone(), ttl: settings.ttl, server: address.ip().to_canonical() };
+        let (zone, services, counters) = (Mutex::new(Arc::new(zone)), OnceLock::new(), Counters::default());
+        let server = Arc::new(DnsServer { address, zone, services, counters });
+        let (shared, (report, started)) = (Arc::clone(&server), std::sync::mpsc::sync_channel(1));
+        std::thread::Builder::new().name("bruit-dns".into()).spawn(move || {
+            if let Err(error) = shared.run(udp, tcp, || _ = report.send(Ok(()))) {
+                let _ = report.send(Err(error));
+            }
+        })?;
+        started.recv().map_err(io::Error::other)?.map(|()| server)
+    }
+
+    /// Serves on the current thread. Returns only if it fails before it has called `on_start`.
+    fn run(self: Arc<Self>, udp: std::net::UdpSocket, tcp: std::net::TcpListener, on_start: impl FnOnce()) -> io::Result<()> {
+        tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
+            let (udp, tcp) = (UdpSocket::from_std(udp)?, TcpListener::from_std(tcp)?);
+            on_start();
+            tokio::spawn(Arc::clone(&self).accept(tcp));
+            self.serve_datagrams(udp).await;
+            Ok(())
+        })
+    }
+
+    /// Answers from the agent's catalog from now on.
+    pub(crate) fn attach(self: &Arc<Self>, agent: &Agent) {
+        let node = &agent.node;
+        agent.dns.get_or_init(|| Arc::clone(self));
+        if let Some(advertised) = node.advertised().first().filter(|_| self.address.ip().is_unspecified()) {
+            Arc::make_mut(&mut self.zone()).server = advertised.ip().to_canonical();
+        }
+        self.services.get_or_init(|| node.services());
+        info!(target: LOG, address = %self.address, domain = %self.zone().domain, "serving DNS");
+    }
+
+    pub(super) fn reconfigure(&self, settings: &DnsSettings) {
+        let mut zone = self.zone();
+        *zone = Arc::new(Zone { domain: settings.domain.clone(), ttl: settings.ttl, server: zone.server });
+    }
+
+    fn zone(&self) -> MutexGuard<'_, Arc<Zone>> {
+        self.zone.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Writes the response to `request` into `buffer`. Returns whether there is one.
+    fn respond(&self, request: &[u8], transport: Transport, rng: &mut Rng, buffer: &mut Vec<u8>) -> bool {
+        let zone = Arc::clone(&self.zone());
+        let catalog = self.services.get().and_then(|services| services.catalog().ok());
+        let outcome = answer(request, transport, &zone, catalog.as_ref(), rng, buffer);
+        self.counters.count(transport, outcome);
+        outcome.is_ok()
+    }
+
+    async fn serve_datagrams(&self, socket: UdpSocket) {
+        let (mut request, mut response, mut rng) = (vec![0; MAX_DATAGRAM], Vec::new(), new_rng());
+        loop {
+            let Ok((length, client)) = socket.recv_from(&mut request).await else {
+                self.pause_after_error().await;
+                continue;
+            };
+            if self.respond(&request[..length], Transport::Udp, &mut rng, &mut response)
+                && socket.send_to(&response, client).await.is_err()
+            {
+                self.counters.socket_errors.increment();
+            }
+        }
+    }
+
+    async fn accept(self: Arc<Self>, listener: TcpListener) {
+        // Under a low limit on open files, leave most of them to gossip and the HTTP API.
+        let limit = ConnectionLimit::new(MAX_CONNECTIONS.min(connections().div_ceil(4)));
+        loop {
+            match listener.accept().await {
+                Ok((stream, _)) => _ = tokio::spawn(Arc::clone(&self).serve_connection(stream, limit.acquire().await)),
+                Err(_) => self.pause_after_error().await,
+            }
+        }
+    }
+
+    async fn pause_after_error(&self) {
+        self.counters.socket_errors.increment();
+        sleep(RETRY_DELAY).await;
+    }
+
+    /// Answers requests in order, so a client may send several without waiting.
+    async fn serve_connection(self: Arc<Self>, mut stream: TcpStream, permit: Arc<Permit>) {
+        let _ = stream.set_nodelay(true);
+        let _ = SockRef::from(&stream).set_send_buffer_size(SEND_BUFFER_SIZE);
+        let mut rng = new_rng();
+        loop {
+            tokio::select! {
+                biased;
+                () = permit.evicted() => return self.counters.evicted.increment(),
+                outcome = timeout(EXCHANGE_TIMEOUT, self.exchange(&mut stream, &mut rng)) => match outcome {
+                    Ok(Ok(())) => {}
+                    Ok(Err(_)) => return,
+                    Err(_) => return self.counters.timed_out.increment(),
+                },
+            }
+            // Move to the back of the eviction order, and let other clients have a turn.
+            drop(permit.begin_request());
+            yield_now().await;
+        }
+    }
+
+    async fn exchange(&self, stream: &mut TcpStream, rng: &mut Rng) -> io::Result<()> {
+        let mut request = vec![0; stream.read_u16().await?.into()];
+        stream.read_exact(&mut request).await?;
+        let mut response = Vec::new();
+        if !self.respond(&request, Transport::Tcp, rng, &mut response) {
+            return Err(io::ErrorKind::InvalidData.into());
+        }
+        // Some clients expect the length and the message in one segment (RFC 7766, section 8).
+        response = [&(response.len() as u16).to_be_bytes()[..], &response].concat();
+        stream.write_all(&response).await
+    }
+}
+
+/// Returns a generator for shuffling answers, which needs no secure seed.
+fn new_rng() -> Rng {
+    Rng::seeded(RandomState::new().hash_one(()))
+}

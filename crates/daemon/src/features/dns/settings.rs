@@ -1,0 +1,98 @@
+//! The settings of the DNS server.
+
+use super::zone::is_host_label;
+use crate::settings::Shape::Text;
+use crate::settings::value::{first_text, parse_duration};
+use crate::settings::{Fault, Invalid, Setting, Settings, Values, location, read};
+use bruit::Membership;
+use hickory_proto::rr::Name;
+use std::time::Duration;
+
+#[rustfmt::skip]
+pub(super) const SETTINGS: &[Setting] = &[
+    Setting::new("dns.address", Text, |s, v| address(v).map(|x| s.dns.address = Some(x)))
+        .flag("--dns", "HOST:PORT").takes("`host:port`")
+        .help("Answer DNS queries for services and nodes on this address, such as 127.0.0.1:8600, over UDP and TCP"),
+    Setting::new("dns.domain", Text, |s, v| domain(v).map(|x| s.dns.domain = x))
+        .flag("--dns-domain", "DOMAIN").default("bruit").takes("a domain name of up to 128 characters")
+        .reloads(|s, new| s.dns.domain = new.dns.domain.clone())
+        .help("DNS domain of services and nodes, as in web.service.DOMAIN"),
+    Setting::new("dns.ttl", Text, |s, v| ttl(v).map(|x| s.dns.ttl = x))
+        .flag("--dns-ttl", "TIME").default("0s").takes("whole seconds, up to `1d`")
+        .reloads(|s, new| s.dns.ttl = new.dns.ttl)
+        .help("How long resolvers may cache a DNS answer, including a negative one"),
+];
+
+/// The maximum length of the domain. It leaves half of the 253 characters of a name for services and nodes.
+const MAX_DOMAIN: usize = 128;
+const MAX_TTL: Duration = Duration::from_secs(86_400);
+
+/// The parsed settings of the DNS server.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct DnsSettings {
+    /// The address to listen on. Without one, the server does not run.
+    pub(crate) address: Option<String>,
+    /// The domain, fully qualified and in lower case.
+    pub(super) domain: Name,
+    /// The TTL of all records, in seconds.
+    pub(super) ttl: u32,
+}
+
+fn address(texts: &mut Vec<String>) -> Result<String, Invalid> {
+    let help = Some("give a host and a port, as in 127.0.0.1:8600 or [::1]:8600".into());
+    read::host_port(texts).map_err(|invalid| Invalid { help, ..invalid })
+}
+
+/// Parses a domain, with or without a dot at either end.
+fn domain(texts: &mut Vec<String>) -> Result<Name, Invalid> {
+    let text = first_text(texts).trim().trim_matches('.').to_ascii_lowercase();
+    let is_valid = text.len() <= MAX_DOMAIN && text.split('.').all(is_host_label);
+    let name = Name::from_labels(text.split('.').map(str::as_bytes)).ok().filter(|_| is_valid).ok_or_else(|| Invalid {
+        message: format!("`{}` is not a valid domain", first_text(texts)),
+        help: Some(format!(
+            "use labels of up to 63 letters, digits and inner hyphens, and at most {MAX_DOMAIN} characters in all, as in \
+             bruit or bruit.example.org"
+        )),
+    })?;
+    *texts = vec![text];
+    Ok(name)
+}
+
+fn ttl(texts: &mut [String]) -> Result<u32, Invalid> {
+    let ttl = parse_duration(texts)?;
+    if ttl.subsec_nanos() != 0 || ttl > MAX_TTL {
+        let message = format!("`{}` is not a valid DNS TTL", first_text(texts));
+        return Err(Invalid { message, help: Some("use whole seconds, from 0s to 1d".into()) });
+    }
+    Ok(ttl.as_secs() as u32)
+}
+
+pub(super) fn errors(settings: &Settings, values: &Values) -> Vec<Fault> {
+    let partial = (settings.dns.address.is_some() && settings.membership == Membership::Partial).then(|| Fault {
+        message: "DNS requires full membership, but membership is `partial`, with which no agent knows all services".into(),
+        at: location(values, "dns.address"),
+        help: Some("remove the DNS address, or set membership to `full`".into()),
+    });
+    partial.into_iter().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn domain_accepts_common_spellings() {
+        for text in ["consul", "consul.", ".consul", " Consul "] {
+            assert_eq!(domain(&mut vec![text.into()]).expect(text).to_string(), "consul.");
+        }
+        for text in ["", ".", "a..b", "two words", "-a", "büro", &"a".repeat(64), &"abc.".repeat(40)] {
+            assert!(domain(&mut vec![text.into()]).is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn ttl_is_whole_seconds() {
+        assert_eq!(["0", "1m", "1d"].map(|text| ttl(&mut [text.into()]).expect(text)), [0, 60, 86_400]);
+        assert!(["500ms", "25h", "5"].iter().all(|text| ttl(&mut [text.to_string()]).is_err()));
+    }
+}
