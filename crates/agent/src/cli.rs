@@ -10,6 +10,7 @@ mod kv;
 mod members;
 mod query;
 mod ring;
+mod service;
 #[cfg(feature = "lab")]
 mod simulation;
 mod state;
@@ -31,6 +32,7 @@ pub(crate) use kv::{AckOptions, KvCommand, WriteOptions};
 pub(crate) use members::MemberFilter;
 pub(crate) use query::QueryCommand;
 pub(crate) use ring::RingCommand;
+pub(crate) use service::{AddOptions, ServiceCommand};
 #[cfg(feature = "lab")]
 pub(crate) use simulation::*;
 pub(crate) use state::StateCommand;
@@ -258,6 +260,11 @@ pub(crate) enum Client {
     /// The ring assigns keys to agents by consistent hashing. Only agents started with `--ring` take part.
     #[command(subcommand)]
     Ring(RingCommand),
+    /// Register services and find their healthy instances.
+    ///
+    /// Each agent checks its own instances, and every agent has the catalog of the whole cluster.
+    #[command(subcommand)]
+    Service(ServiceCommand),
     /// Explain why a member is alive, suspect, dead or left.
     ///
     /// Shows the latest suspicion of the member: which nodes raised and confirmed it, the steps of this agent's own probe, phi

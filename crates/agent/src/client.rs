@@ -13,12 +13,13 @@ mod process;
 mod query;
 mod reset;
 mod ring;
+mod service;
 mod wait;
 mod watch;
 
 use crate::cli::{
-    AggregateCommand, Client, EventCommand, EventOptions, Format, HandleOptions, KvCommand, Output, QueryCommand, StateCommand,
-    WaitOptions, WatchCommand,
+    AggregateCommand, Client, EventCommand, EventOptions, Format, HandleOptions, KvCommand, Output, QueryCommand, ServiceCommand,
+    StateCommand, WaitOptions, WatchCommand,
 };
 use crate::output;
 use anyhow::{Context, Result};
@@ -30,6 +31,7 @@ use bruit_api::health::Health;
 use bruit_api::membership::{ForceLeave, Join, Leave};
 use bruit_api::problem::{ProblemCode, ProblemDetails};
 use bruit_api::process::NewLogFilter;
+use bruit_api::service::Instances;
 use bruit_api::state::NewValue;
 use bruit_api::tags::TagPatch;
 use bruit_daemon::BAD_CONFIG;
@@ -196,6 +198,7 @@ fn request(command: &Client) -> Result<Result<Request, Failure>> {
         Client::State(state) => state_request(state),
         Client::Aggregate(command) => aggregate::request(command),
         Client::Ring(command) => ring::request(command),
+        Client::Service(command) => service::request(command),
         Client::Log { filter: None } => get("/v1/log"),
         Client::Log { filter: Some(filter) } => Request::with_body("PUT", "/v1/log", &NewLogFilter { filter: filter.clone() }),
         Client::Join { addresses } => Request::with_body("POST", "/v1/join", &Join { addresses: addresses.clone() }),
@@ -299,6 +302,9 @@ fn exit_code(command: &Client, body: &Value) -> Result<u8, Failure> {
             SentEvent { met: Some(false), .. } => Failure::PARTIAL,
             _ => 0,
         },
+        Client::Service(ServiceCommand::Ls { name: Some(_) }) if decode::<Instances>(body)?.instances.is_empty() => {
+            Failure::NOT_FOUND
+        }
         Client::Reachability if !decode::<Reachability>(body)?.silent.is_empty() => Failure::PARTIAL,
         Client::Aggregate(AggregateCommand::Get { .. } | AggregateCommand::Ls { .. }) => match decode::<Coverage>(body)? {
             Coverage { of: 0, .. } => Failure::NOT_FOUND,

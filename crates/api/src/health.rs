@@ -46,6 +46,9 @@ struct Checks {
     punctual: bool,
     /// UDP, TCP and the advertised address work.
     reachable: bool,
+    /// The first check of each service has ended since the start. Only on agents that have services.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    services: Option<bool>,
     /// The key-value store uses less than 90 % of its limit.
     space: bool,
     /// The data directory can be written.

@@ -32,6 +32,7 @@ pub mod problem;
 pub mod process;
 pub mod query;
 pub mod ring;
+pub mod service;
 pub mod state;
 pub mod tags;
 

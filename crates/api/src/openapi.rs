@@ -25,6 +25,7 @@ const FEATURES: &[fn() -> Vec<Operation>] = &[
     crate::process::operations,
     crate::query::operations,
     crate::ring::operations,
+    crate::service::operations,
     crate::state::operations,
     crate::tags::operations,
 ];

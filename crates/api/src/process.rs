@@ -106,6 +106,7 @@ pub struct NewLogFilter {
 #[derive(Serialize, schemars::JsonSchema)]
 struct Config {
     tags: std::collections::BTreeMap<String, Setting>,
+    services: std::collections::BTreeMap<String, Setting>,
     events: std::collections::BTreeMap<String, Setting>,
     state: Section,
     aggregate: Section,
@@ -128,7 +129,7 @@ struct Section {
 #[cfg(test)]
 #[derive(Serialize, schemars::JsonSchema)]
 struct Setting {
-    /// The setting's value. An object represents a schema.
+    /// The setting's value. An object represents a schema or a service.
     #[schemars(extend("type" = ["string", "array", "number", "object"], "items" = { "type": "string" }))]
     value: serde_json::Value,
     /// The source of the value: `default`, a file and line, an environment variable or a flag.

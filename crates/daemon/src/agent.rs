@@ -6,9 +6,11 @@ use crate::features::dns::DnsServer;
 use crate::features::network::NetworkState;
 use crate::features::query::PendingQueries;
 use crate::features::ring::Forwarder;
+use crate::features::service::Registry;
 use crate::features::tags::AgentTags;
 use crate::settings::{AgentOptions, Loaded, Settings};
 use bruit::{CallError, Event, Events, Node};
+use bruit_http::connections;
 use bruit_observer::Observer;
 use std::net::SocketAddr;
 use std::sync::atomic::AtomicBool;
@@ -57,6 +59,7 @@ pub struct Agent {
     /// Whether to skip the handover at shutdown, because the leave request has already completed it or was forced.
     pub(super) skips_handover: AtomicBool,
     pub(super) tags: AgentTags,
+    pub(super) services: Arc<Registry>,
     /// Held during a reload, and until the reload's thread has finished reading files.
     pub(super) reloading: Arc<tokio::sync::Mutex<()>>,
     /// The address of the TCP listener for the HTTP API.
@@ -70,13 +73,13 @@ impl Agent {
         loaded: Loaded,
         log: Log,
         tags: AgentTags,
+        services: Arc<Registry>,
         http: Option<SocketAddr>,
-        connections: usize,
     ) -> Agent {
         Agent {
             forwarder: Forwarder::new(&node, &loaded.settings),
             // Event streams may use at most half of the connections, which leaves room for ordinary requests.
-            observer: Observer::for_agent(&node, loaded.settings.membership, loaded.settings.state.every, connections / 2),
+            observer: Observer::for_agent(&node, loaded.settings.membership, loaded.settings.state.every, connections() / 2),
             node,
             options,
             loaded: Mutex::new(Arc::new(loaded)),
@@ -91,6 +94,7 @@ impl Agent {
             leave_requested_by: OnceLock::new(),
             skips_handover: AtomicBool::new(false),
             tags,
+            services,
             reloading: Arc::default(),
             http,
         }

@@ -17,6 +17,7 @@ pub(crate) mod network;
 pub(crate) mod process;
 pub(crate) mod query;
 pub(crate) mod ring;
+pub(crate) mod service;
 pub(crate) mod state;
 pub(crate) mod storage;
 pub(crate) mod tags;
@@ -47,6 +48,7 @@ pub(crate) const FEATURES: &[Feature] = &[
     aggregate::FEATURE,
     kv::FEATURE,
     ring::FEATURE,
+    service::FEATURE,
     network::FEATURE,
     dns::FEATURE,
     http::FEATURE,
@@ -75,6 +77,8 @@ pub(crate) struct Feature {
     pub(crate) prepare: for<'a> fn(&'a Node) -> Hook<'a, CallError>,
     /// Starts its background tasks.
     pub(crate) spawn: fn(&Arc<Agent>),
+    /// Returns the reasons that the running agent cannot take valid settings. It runs before any of them is applied.
+    pub(crate) reload_errors: fn(&Agent, &Settings) -> Vec<Fault>,
     /// Applies reloaded settings, given the names of those that changed.
     pub(crate) reload: for<'a> fn(&'a Agent, &'a Settings, &'a [&'static str]) -> Hook<'a, CallError>,
     /// Adds its health checks.
@@ -94,6 +98,7 @@ impl Feature {
         configure: |node, _, _| node,
         prepare: |_| Box::pin(ready(Ok(()))),
         spawn: |_| (),
+        reload_errors: |_, _| Vec::new(),
         reload: |_, _, _| Box::pin(ready(Ok(()))),
         health: |_, _, _| Box::pin(ready(Ok(()))),
         metrics: |_, _| Box::pin(ready(Ok(()))),

@@ -4,6 +4,7 @@ mod agent;
 mod api;
 mod cgroup;
 mod control;
+mod data_file;
 mod features;
 mod health;
 mod log;
@@ -28,7 +29,7 @@ use anyhow::{Context, Result, anyhow};
 use bruit::{CallError, Node, StartError, Starting};
 use bruit_http::{ConnectionLimit, Listener, SHUTDOWN_GRACE_PERIOD, Server, connections};
 use features::dns::DnsServer;
-use features::{FEATURES, tags};
+use features::{FEATURES, service, tags};
 use futures_util::future::join_all;
 use monitoring::Monitoring;
 use sd_notify::NotifyState;
@@ -93,7 +94,7 @@ pub fn run(options: AgentOptions, colours: bool) -> Result<ExitCode> {
             Some(StartError::DataLater { .. }) => true,
             // A full or failing disk may recover, so a service manager should retry.
             Some(StartError::Data { source, .. }) => UNUSABLE_PATH.contains(&source.kind()),
-            _ => false,
+            _ => error.downcast_ref().is_some_and(service::RestoreError::is_permanent),
         };
         log_guard.fatal(&error, if is_permanent { BAD_CONFIG.into() } else { ExitCode::FAILURE })
     }))
@@ -114,10 +115,11 @@ struct Listening {
 fn run_on(runtime: &Runtime, options: AgentOptions, loaded: Loaded, log: log::Log, tags: tags::Restored) -> Result<ExitCode> {
     // Install the handlers first, so that a signal that arrives during startup is handled afterwards.
     let signals = runtime.block_on(async { signals::Signals::new() }).context("cannot listen for signals")?;
-    let (node, mut listening) = runtime.block_on(open(&Settings { tags: tags.tags.clone(), ..loaded.settings.clone() }))?;
-    let node = startup::load(runtime, node);
+    let (node, mut listening, services) =
+        runtime.block_on(open(Settings { tags: tags.tags.clone(), ..loaded.settings.clone() }))?;
+    let (node, restored) = (startup::load(runtime, node), (tags, services));
     runtime.block_on(async {
-        let outcome = async { serve(node?.start().await?, &mut listening, signals, options, loaded, log, tags).await }.await;
+        let outcome = async { serve(node?.start().await?, &mut listening, signals, options, loaded, log, restored).await }.await;
         drop(listening.routes);
         let monitoring = join_all(listening.monitoring.map(Monitoring::stop));
         tokio::join!(join_all(listening.servers.into_iter().map(Server::stop)), monitoring);
@@ -126,20 +128,27 @@ fn run_on(runtime: &Runtime, options: AgentOptions, loaded: Loaded, log: log::Lo
     })
 }
 
-/// Binds all sockets and starts responding to health probes.
-async fn open(settings: &Settings) -> Result<(Starting, Listening)> {
+/// Binds all sockets, runs the first checks of the services, and starts responding to health probes.
+async fn open(mut settings: Settings) -> Result<(Starting, Listening, service::Restored)> {
     let limit = ConnectionLimit::new(connections());
     let (http, forward) = (listen(&settings.http).await?, listen(&settings.ring.forward).await?);
     let metrics = listen(&settings.metrics).await?;
     let dns = DnsServer::start(&settings.dns)?;
     let at = http.as_ref().map(TcpListener::local_addr).transpose()?;
-    let node = bind(settings, forward.as_ref().map(TcpListener::local_addr).transpose()?).await?;
+    let serves = forward.as_ref().map(TcpListener::local_addr).transpose()?;
+    let services = service::Restored::start(&settings, at.into_iter().chain(serves).collect()).await?;
+    settings.services.initial = services.services();
+    let node = bind(&settings, serves).await?;
     let socket = socket_path::socket(&socket_path::folder(), node.name());
     let control = Listener::Unix(control::bind(&socket).await?, socket.clone());
     let (router, routes) = startup::router();
     let listeners = [Some(control), http.map(Listener::Tcp)].into_iter().flatten();
     let servers = listeners.map(|at| Server::start(at, Arc::clone(&limit), router.clone(), SHUTDOWN_GRACE_PERIOD)).collect();
-    Ok((node, Listening { socket, http: at, forward, monitoring: metrics.map(Monitoring::start), servers, dns, routes }))
+    Ok((
+        node,
+        Listening { socket, http: at, forward, monitoring: metrics.map(Monitoring::start), servers, dns, routes },
+        services,
+    ))
 }
 
 async fn serve(
@@ -149,7 +158,7 @@ async fn serve(
     options: AgentOptions,
     loaded: Loaded,
     log: log::Log,
-    tags: tags::Restored,
+    (tags, services): (tags::Restored, service::Restored),
 ) -> Result<ExitCode> {
     // Subscribe before the first `await`, at which the node starts delivering events.
     let events = bruit_observer::Observer::source(&node);
@@ -157,7 +166,8 @@ async fn serve(
         (feature.prepare)(&node).await?;
     }
     let tags = tags::AgentTags::new(node.clone(), &loaded.settings, tags).await;
-    let agent = Arc::new(Agent::new(node, options, loaded, log, tags, listening.http, connections()));
+    let services = service::Registry::start(&node, loaded.settings.data_dir.as_deref(), services).await;
+    let agent = Arc::new(Agent::new(node, options, loaded, log, tags, services, listening.http));
     listening.routes.send_replace(Some(api::router(Arc::clone(&agent))));
     listening.monitoring.iter().for_each(|monitoring| monitoring.attach(&agent));
     listening.dns.iter().for_each(|dns| dns.attach(&agent));

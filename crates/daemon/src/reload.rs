@@ -84,6 +84,11 @@ async fn read(agent: &Agent) -> Result<(OwnedMutexGuard<()>, Loaded), Faults> {
 
 async fn apply(agent: &Agent, read: Loaded) -> Result<Reloaded, Refused> {
     log_faults(&read.warnings);
+    let mut faults = Faults::default();
+    FEATURES.iter().flat_map(|feature| (feature.reload_errors)(agent, &read.settings)).for_each(|fault| faults.add(fault));
+    if !faults.is_empty() {
+        return Err(Refused::Settings(faults));
+    }
     let running = agent.loaded();
     let differs = |live: bool| {
         SETTINGS

@@ -22,7 +22,7 @@ pub(crate) mod value;
 pub use crate::features::events::Dissemination;
 pub(crate) use address::{PORT, seed};
 pub use fault::Faults;
-pub(crate) use fault::{Fault, Invalid, Location, invalid};
+pub(crate) use fault::{Fault, Invalid, Location, invalid, nearest};
 pub use flags::AgentOptions;
 pub(crate) use guard::Running;
 pub(crate) use read::log_filter;
@@ -30,7 +30,7 @@ pub(crate) use setting::{Setting, Shape};
 pub(crate) use table::{ENCRYPT_MODES, MEMBERSHIPS, PROFILES, SETTINGS, word};
 pub(crate) use value::{normalize_number, parse_duration};
 
-use crate::features::{FEATURES, aggregate, dns, events, ring};
+use crate::features::{FEATURES, aggregate, dns, events, ring, service};
 use crate::memory_limit::MemoryLimit;
 use anyhow::Result;
 use bruit::{Encrypt, KeyRing, Membership, Profile, Schema, StateConfig};
@@ -88,6 +88,8 @@ pub(crate) struct Settings {
     pub(crate) aggregate: aggregate::AggregateSettings,
     /// The key-value store's settings, including its size limit.
     pub(crate) kv: bruit::kv::Config,
+    /// The services of the file, and the stale time.
+    pub(crate) services: service::ServiceSettings,
     /// The memory that this process may use, which is detected and not configured.
     pub(crate) memory_limit: Option<MemoryLimit>,
 }
@@ -156,7 +158,7 @@ pub struct Loaded {
     pub(crate) values: Vec<(&'static Setting, Value)>,
     /// The origin of each tag.
     pub(crate) tags: BTreeMap<String, Origin>,
-    /// The origin of each schema, keyed by setting name and then by state key or gauge name.
+    /// The origin of each schema and service, keyed by setting name and then by state key, gauge name or service name.
     pub(crate) schemas: BTreeMap<(&'static str, String), Origin>,
     /// Likely mistakes that do not prevent the agent from starting.
     pub(crate) warnings: Vec<Fault>,
@@ -195,6 +197,7 @@ impl Loaded {
         match key.shape {
             Shape::Table => self.settings.tags == other.settings.tags,
             Shape::Schemas => self.settings.schemas(key) == other.settings.schemas(key),
+            Shape::Services => self.settings.services.configured == other.settings.services.configured,
             Shape::Text | Shape::Word | Shape::List | Shape::Number => {
                 self.value(key).map(|v| &v.texts) == other.value(key).map(|v| &v.texts)
             }
@@ -225,7 +228,7 @@ fn load_with(options: &AgentOptions, running: Option<&Running>, variables: Vec<(
                 let names = value.texts.iter().filter_map(|text| value::decode_tag(text));
                 tags.extend(names.map(|(name, _)| (name.to_owned(), value.origin.clone())));
             }
-            Ok(()) if key.shape == Shape::Schemas => drop(schemas.insert((key.name, value.texts[0].clone()), value.origin)),
+            Ok(()) if key.shape.is_tables() => drop(schemas.insert((key.name, value.texts[0].clone()), value.origin)),
             Ok(()) => drop(effective.insert(key.name, (key, value))),
             Err(invalid) => faults.add(invalid.at(value.at)),
         }
@@ -298,7 +301,7 @@ fn environment(all: impl Iterator<Item = (String, OsString)>, faults: &mut Fault
         let text = text.to_string_lossy().into_owned();
         let texts = match key.shape {
             Shape::Text | Shape::Word | Shape::Number => vec![text],
-            Shape::List | Shape::Table | Shape::Schemas => {
+            Shape::List | Shape::Table | Shape::Schemas | Shape::Services => {
                 text.split(',').map(str::trim).filter(|t| !t.is_empty()).map(str::to_owned).collect()
             }
         };

@@ -6,7 +6,7 @@ use clap::Command;
 const GROUPS: &[(&str, &[&str])] = &[
     ("Agent commands", &["agent", "wait", "info", "health", "reload", "log", "config", "keys"]),
     ("Membership commands", &["members", "peers", "join", "leave", "force-leave", "tags"]),
-    ("Data commands", &["kv", "state", "event", "agg", "ring"]),
+    ("Data commands", &["kv", "state", "event", "agg", "ring", "service"]),
     ("Automation commands", &["watch", "handle", "query"]),
     ("Troubleshooting commands", &["monitor", "why", "ping", "reachability", "history", "decode"]),
     ("Simulation and benchmark commands", &["demo", "lab", "bench"]),

@@ -1,5 +1,6 @@
 //! The arguments of `bruit wait`.
 
+use super::service::service_name;
 use bruit::kv::MAX_KEY;
 use clap::builder::NonEmptyStringValueParser as NonEmpty;
 use clap::{ArgGroup, Args, value_parser};
@@ -14,7 +15,8 @@ Examples:
   bruit wait --ready --members 3 --timeout 2m
   bruit wait --member web-3 --status dead
   bruit wait --key config/version --value 42
-  bruit wait --state load --node web-1";
+  bruit wait --state load --node web-1
+  bruit wait --service web --instances 3";
 
 #[derive(Args, Debug)]
 #[command(after_long_help = EXAMPLES, group(ArgGroup::new("entries").args(["key", "state"]).multiple(true)))]
@@ -63,6 +65,15 @@ pub(crate) struct WaitOptions {
     /// At least N members of the hash ring are ready.
     #[arg(long, help_heading = CONDITIONS, value_name = "N", value_parser = value_parser!(u64).range(1..=1_000_000))]
     pub(crate) ring_members: Option<u64>,
+    /// This service has a healthy instance, or as many as --instances. Can be repeated.
+    ///
+    /// A stale list does not count.
+    #[arg(long, help_heading = CONDITIONS, value_name = "NAME", value_parser = service_name)]
+    pub(crate) service: Vec<String>,
+    /// The least number of healthy instances that each --service must have.
+    #[arg(long, help_heading = CONDITIONS, value_name = "N", requires = "service", default_value_t = 1)]
+    #[arg(value_parser = value_parser!(u64).range(1..=bruit::service::MAX_INSTANCES as u64))]
+    pub(crate) instances: u64,
 }
 
 /// Rejects a key whose length the store does not allow. The agent would only report it as missing.

@@ -5,6 +5,7 @@ mod event;
 pub(super) mod kv;
 pub(super) mod query;
 mod ring;
+mod service;
 mod state;
 mod why;
 
@@ -57,6 +58,7 @@ pub(super) fn text(command: &Client, body: &Value) -> Result<(), Failure> {
         Client::State(command) => state::text(command, body)?,
         Client::Aggregate(command) => aggregate::text(command, body)?,
         Client::Ring(command) => ring::text(command, body)?,
+        Client::Service(command) => service::text(command, body)?,
         Client::Monitor { .. } => println!("{}", stream_line(&decode(body)?)),
     }
     Ok(())

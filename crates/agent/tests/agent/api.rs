@@ -91,12 +91,13 @@ impl Document {
 fn every_response_matches_openapi() {
     let machine = Machine::new();
     let schemas = machine.path("bruit.toml");
-    std::fs::write(&schemas, "[state.schema.load]\ntype = \"f64\"\nmax = 100\n").expect("a file");
+    std::fs::write(&schemas, "[state.schema.load]\ntype = \"f64\"\nmax = 100\n[services.db]\nport = 5432\n").expect("a file");
     let options = ["--state-detector", "both", "--membership", "both", "--ring", "ready", "-c", &schemas];
     let (_a, at) = machine.start("a", &[&options[..], &["--tag", "role=web"]].concat());
     let (_b, other) = machine.start("b", &[&options[..], &["--join", &at]].concat());
     machine.until(&["members", "--agent", "a"], |all| count_alive(all) == 2);
     machine.until(&["state", "ls", "--phi", "--agent", "a"], |all| all["nodes"][0]["phi"].is_number());
+    crate::wait::until("the catalog is synced", || get(&machine, "/v1/services").0 == 200);
     let document = Document::fetch(&machine);
     let mut stream = connect(&machine, "a");
     stream.write_all(b"GET /v1/stream?packets=20 HTTP/1.1\r\nHost: x\r\nLast-Event-ID: 1.1\r\n\r\n").expect("sent");
@@ -118,6 +119,9 @@ fn every_response_matches_openapi() {
         "/v1/database",
         "/v1/ring",
         "/v1/ring/plan",
+        "/v1/services",
+        "/v1/instances",
+        "/v1/sd/prometheus",
         "/v1/phi",
         "/v1/trace",
         "/",
@@ -157,6 +161,14 @@ fn every_response_matches_openapi() {
         ("POST", "/v1/query-handlers", "/v1/query-handlers", "{\"names\":[\"\"]}"),
         ("POST", "/v1/queries/{id}/claim", "/v1/queries/1.1/claim", ""),
         ("POST", "/v1/queries/{id}/answer", "/v1/queries/1.1/answer", "{}"),
+        ("PUT", "/v1/services/{name}", "/v1/services/job", "{\"port\":80,\"tags\":{\"k\":\"v\"},\"check_ttl_ms\":1000}"),
+        ("GET", "/v1/services/{name}", "/v1/services/job", ""),
+        ("POST", "/v1/services/{name}/drain", "/v1/services/job/drain", ""),
+        ("POST", "/v1/services/{name}/resume", "/v1/services/job/resume", ""),
+        ("POST", "/v1/services/{name}/pass", "/v1/services/job/pass", ""),
+        ("POST", "/v1/services/{name}/fail", "/v1/services/job/fail", ""),
+        ("DELETE", "/v1/services/{name}", "/v1/services/job", ""),
+        ("DELETE", "/v1/services/{name}", "/v1/services/job", ""),
         ("POST", "/v1/force-leave", "/v1/force-leave", "{\"name\":\"nobody\"}"),
         ("POST", "/v1/force-leave", "/v1/force-leave", "{\"name\":\"b\"}"),
         ("POST", "/v1/force-leave", "/v1/force-leave", "{\"name\":\"b\",\"force\":true}"),

@@ -30,6 +30,12 @@ const EXAMPLES: &[(&str, &str)] = &[
     ("agg watch", "jobs"),
     ("ring lookup", "key"),
     ("ring owners", "key"),
+    ("service add", "job --port 80 --check-ttl 1h"),
+    ("service rm", "spare"),
+    ("service drain", "job"),
+    ("service resume", "job"),
+    ("service pass", "job"),
+    ("service fail", "job"),
     ("kv get", "key"),
     ("kv put", "key value"),
     ("kv del", "spare"),
@@ -167,6 +173,9 @@ impl Fixture {
         for path in ["state/keys/load", "state/keys/spare", "aggregates/jobs", "aggregates/spare", "kv/key", "kv/spare"] {
             wait::until(path, || post(&self.machine, "PUT", &format!("/v1/{path}"), &value).0 == 200);
         }
+        for path in ["/v1/services/job", "/v1/services/spare"] {
+            post(&self.machine, "PUT", path, r#"{"port":80,"check_ttl_ms":3600000}"#);
+        }
     }
 
     /// Runs every command in a new cluster, with standard output going to the file `stdout`, and passes its name and output to
@@ -177,7 +186,7 @@ impl Fixture {
         let (_a, at) = self.machine.start("a", &options);
         let (_b, peer) = self.machine.start("b", &[&options[..], &["--join", &at]].concat());
         self.peer = peer;
-        for line in ["state set space/key 1", "agg ls", "ring lookup key", "state trace"] {
+        for line in ["state set space/key 1", "agg ls", "ring lookup key", "state trace", "service ls"] {
             wait::until(line, || self.run(line).status.success());
         }
         let stdout = self.machine.0.join(stdout);

@@ -50,6 +50,7 @@ mod restart;
 mod ring;
 mod rtt;
 mod schema;
+mod services;
 mod settings;
 mod share;
 mod signals;

@@ -117,6 +117,7 @@ impl Parser<'_> {
             let at = self.at(word.span());
             match (SETTINGS.iter().find(|k| same_name(k.name, &name)), value.get_ref()) {
                 (Some(key), DeValue::Table(all)) if key.shape == Shape::Schemas => self.schemas(key, all),
+                (Some(key), DeValue::Table(all)) if key.shape == Shape::Services => self.services(key, all),
                 (Some(key), DeValue::Table(all)) if key.shape == Shape::Table => self.tags(key, all, value, &at),
                 (Some(key), _) => self.key(key, value, &at),
                 (None, DeValue::Table(all)) if is_section(&name) => self.table(&format!("{name}."), all),
@@ -202,6 +203,29 @@ impl Parser<'_> {
         }
     }
 
+    /// Reads each service as a separate value, like a schema. Each of its tags is a field `tags=key=value`.
+    fn services(&mut self, key: &'static Setting, all: &DeTable<'_>) {
+        for (name, value) in all {
+            let Some(fields) = value.get_ref().as_table() else {
+                self.wrong_type(key.name, key.shape, value);
+                continue;
+            };
+            let mut all = vec![name.get_ref().to_string()];
+            for (field, value) in fields {
+                let (field, mut values) = (field.get_ref(), Vec::new());
+                let shape = if same_name(field, "tags") { Shape::Table } else { Shape::Word };
+                match (value.get_ref(), texts(self.text, shape, value)) {
+                    (DeValue::Table(tags), _) if shape == Shape::Table => self.tag("", tags, &mut values),
+                    (_, Some(texts)) => values = texts,
+                    (_, None) => self.wrong_type(field, shape, value),
+                }
+                all.extend(values.into_iter().map(|text| format!("{field}={text}")));
+            }
+            let at = self.at(name.span());
+            self.layer.push((key, Value { texts: all, origin: Origin::File { path: self.path.into(), line: at.line() }, at }));
+        }
+    }
+
     fn wrong_type(&mut self, name: &str, shape: Shape, value: &Spanned<DeValue<'_>>) {
         if !self.is_valid_toml {
             return;
@@ -212,7 +236,8 @@ impl Parser<'_> {
             Shape::Text | Shape::Word => ("a string", format!("{name} = \"...\"")),
             Shape::List => ("a list of strings", format!("{name} = [\"...\"]")),
             Shape::Number => ("a number", format!("{name} = 1")),
-            Shape::Table => ("a table of strings", format!("[{name}]")),
+            Shape::Table => ("a table of strings", format!("{name} = {{ key = \"value\" }}")),
+            Shape::Services => ("a table for each service", format!("[{name}.web]")),
             Shape::Schemas => ("tables of strings, numbers and lists of strings", format!("[{name}.load]")),
         };
         let message = format!("`{name}` expects {expected}, found {}", value.get_ref().type_str());
@@ -250,7 +275,7 @@ fn texts(text: &str, shape: Shape, value: &Spanned<DeValue<'_>>) -> Option<Vec<S
     };
     match (shape, value.get_ref()) {
         (Shape::List | Shape::Table, DeValue::Array(all)) => all.iter().map(one).collect(),
-        (Shape::Table | Shape::Schemas, _) => None,
+        (Shape::Table | Shape::Schemas | Shape::Services, _) => None,
         _ => one(value).map(|text| vec![text]),
     }
 }

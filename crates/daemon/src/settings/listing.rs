@@ -2,6 +2,7 @@
 
 use super::schema::{FIELDS, to_fields as schema_fields};
 use super::{Faults, Loaded, Origin, SETTINGS, Setting, Shape};
+use crate::features::service;
 use bruit::Schema;
 use bruit_api::problem::SettingError;
 use serde_json::{Map, Value, json};
@@ -21,7 +22,7 @@ pub fn to_json(loaded: &Loaded, origin: bool) -> Value {
         let entry = match key.shape {
             Shape::List => json!(value.texts),
             Shape::Number => number(&value.texts),
-            Shape::Text | Shape::Word | Shape::Table | Shape::Schemas => json!(value.texts.first()),
+            Shape::Text | Shape::Word | Shape::Table | Shape::Schemas | Shape::Services => json!(value.texts.first()),
         };
         let (into, name) = match key.name.split_once('.') {
             Some((table, name)) => (tables.entry(table).or_default(), name),
@@ -31,6 +32,10 @@ pub fn to_json(loaded: &Loaded, origin: bool) -> Value {
     }
     let tags = loaded.settings.tags.iter().map(|(k, v)| (k.clone(), with_origin(json!(v), &loaded.tags[k])));
     all.insert("tags".into(), Value::Object(tags.collect()));
+    let services = loaded.settings.services.configured.iter().map(|(name, definition)| {
+        (name.clone(), with_origin(service::to_fields(definition), &loaded.schemas[&("services", name.clone())]))
+    });
+    all.insert("services".into(), Value::Object(services.collect()));
     for key in schemas() {
         let schema = |(subject, schema): (String, &Schema)| {
             let fields = schema_fields(schema).into_iter().map(|(name, value)| (name.to_owned(), value));
@@ -74,7 +79,7 @@ pub fn to_toml(listed: &Value, origin: bool) -> String {
         let entry = &table(key).map_or(listed, |table| &listed[table])[name];
         if entry.is_null() { format!("# {name} is not set\n") } else { line(name, entry, origin) }
     };
-    let scalars = || SETTINGS.iter().filter(|key| !matches!(key.shape, Shape::Table | Shape::Schemas));
+    let scalars = || SETTINGS.iter().filter(|key| key.shape != Shape::Table && !key.shape.is_tables());
     let keys = |section: Option<&str>| scalars().filter(|key| table(key) == section).map(each).collect::<String>();
     let entries = |object: &Value| object.as_object().cloned().unwrap_or_default();
     let mut text = keys(None);
@@ -88,12 +93,19 @@ pub fn to_toml(listed: &Value, origin: bool) -> String {
     tables.into_iter().for_each(|table| text += &format!("\n[{table}]\n{}", keys(Some(table))));
     let schemas_of = |key: &Setting| entries(&table(key).map_or(listed, |table| &listed[table])["schema"]);
     for (key, (subject, entry)) in schemas().flat_map(|key| schemas_of(key).into_iter().map(move |one| (key, one))) {
-        let from = if origin { format!(" # {}", origin_of(&entry)) } else { String::new() };
-        text += &format!("\n[{}.{}]{from}\n", key.name, quoted(&subject));
-        let fields = FIELDS.iter().filter_map(|name| Some((name, entry["value"].get(name)?)));
-        fields.for_each(|(name, value)| text += &format!("{name} = {}\n", toml(value)));
+        text += &subtable(key.name, &subject, &entry, &FIELDS, origin);
+    }
+    for (name, entry) in entries(&listed["services"]) {
+        text += &subtable("services", &name, &entry, &service::FIELDS, origin);
     }
     text
+}
+
+/// Renders a schema or a service.
+fn subtable(setting: &str, name: &str, entry: &Value, fields: &[&str], origin: bool) -> String {
+    let from = if origin { format!(" # {}", origin_of(entry)) } else { String::new() };
+    let lines = fields.iter().filter_map(|field| Some(format!("{field} = {}\n", toml(entry["value"].get(field)?))));
+    format!("\n[{setting}.{}]{from}\n{}", quoted(name), lines.collect::<String>())
 }
 
 fn origin_of(entry: &Value) -> &str {
@@ -109,6 +121,10 @@ fn toml(value: &Value) -> String {
     match value {
         Value::String(text) => quoted(text),
         Value::Array(all) => format!("[{}]", all.iter().map(toml).collect::<Vec<_>>().join(", ")),
+        Value::Object(all) => {
+            let fields: Vec<String> = all.iter().map(|(key, value)| format!("{} = {}", quoted(key), toml(value))).collect();
+            format!("{{ {} }}", fields.join(", "))
+        }
         number => number.to_string(),
     }
 }

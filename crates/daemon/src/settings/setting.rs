@@ -16,6 +16,15 @@ pub(crate) enum Shape {
     Table,
     /// A table of schemas, which only the file can set: `{ key = { type = "text", ... }, ... }`.
     Schemas,
+    /// A table of services, which only the file can set: `{ name = { port = 80, ... }, ... }`.
+    Services,
+}
+
+impl Shape {
+    /// Returns whether the setting is a table of tables, each of which is a value with its own origin.
+    pub(crate) fn is_tables(self) -> bool {
+        matches!(self, Shape::Schemas | Shape::Services)
+    }
 }
 
 /// Parses a value into the settings, and rewrites its strings in canonical form.
@@ -59,8 +68,8 @@ impl Setting {
         Setting { help, ..self }
     }
 
-    /// Returns the name of the environment variable, in lower case and without the prefix. Schemas have no variable.
+    /// Returns the name of the environment variable, in lower case and without the prefix. Schemas and services have no variable.
     pub(crate) fn variable(&self) -> Option<String> {
-        (self.shape != Shape::Schemas).then(|| self.name.replace('.', "_"))
+        (!self.shape.is_tables()).then(|| self.name.replace('.', "_"))
     }
 }

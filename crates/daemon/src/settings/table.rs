@@ -11,7 +11,7 @@ use std::sync::LazyLock;
 /// All settings, in display order. As in a TOML file, the top-level keys come before the tables.
 pub(crate) static SETTINGS: LazyLock<Vec<Setting>> = LazyLock::new(|| {
     let mut all: Vec<Setting> = COMMON.iter().chain(FEATURES.iter().flat_map(|feature| feature.settings)).copied().collect();
-    all.sort_by_key(|setting| setting.shape == Table || setting.name.contains('.'));
+    all.sort_by_key(|setting| setting.shape == Table || setting.shape.is_tables() || setting.name.contains('.'));
     all
 });
 

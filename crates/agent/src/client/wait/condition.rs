@@ -2,13 +2,14 @@
 
 use crate::cli::{StateCommand, WaitOptions};
 use crate::client::http::{Reply, escape};
-use crate::client::{Failure, HEALTH_PATH, Request, error_response, find, kv, state_request};
+use crate::client::{Failure, HEALTH_PATH, Request, error_response, find, kv, service, state_request};
 use bruit_api::health::Health;
 use bruit_api::kv::{Entry, ReplicaStatus, Stage};
 use bruit_api::membership::{Member, MembershipMode, Peers};
 use bruit_api::problem::ProblemCode;
 use bruit_api::process::Info;
 use bruit_api::ring::{Ring, RingStatus};
+use bruit_api::service::Instances;
 use bruit_api::state::StateValue;
 use bruit_http::abridge;
 use serde::de::DeserializeOwned;
@@ -39,6 +40,11 @@ pub(super) enum Condition<'a> {
     Replicas(u64),
     /// The minimum number of ready ring members.
     RingMembers(u64),
+    /// The minimum number of healthy instances of a service.
+    Service {
+        name: &'a str,
+        min: u64,
+    },
 }
 
 /// The required state of a key.
@@ -79,6 +85,7 @@ impl<'a> Condition<'a> {
         all.extend(options.state.iter().map(|key| Condition::State { key, node: options.node.as_deref(), expected }));
         all.extend(options.replicas.map(Condition::Replicas));
         all.extend(options.ring_members.map(Condition::RingMembers));
+        all.extend(options.service.iter().map(|name| Condition::Service { name, min: options.instances }));
         if all.is_empty() { vec![Condition::Ready] } else { all }
     }
 
@@ -93,6 +100,7 @@ impl<'a> Condition<'a> {
             Condition::State { .. } => "state",
             Condition::Replicas(_) => "replicas",
             Condition::RingMembers(_) => "ring-members",
+            Condition::Service { .. } => "service",
         }
     }
 
@@ -149,6 +157,7 @@ impl<'a> Condition<'a> {
                 let ready = ring.members.iter().filter(|member| member.standing == RingStatus::Ready && !member.held);
                 at_least(min, ready.count() as u64, "ready ring member")
             }
+            Condition::Service { name, min } => observe_service(agent, name, min).await?,
         })
     }
 }
@@ -165,6 +174,7 @@ impl fmt::Display for Condition<'_> {
             Condition::State { key, node, expected } => write!(f, "{} to {expected}", state_key(key, node)),
             Condition::Replicas(min) => write!(f, "at least {}", kv::counted(min, "replica")),
             Condition::RingMembers(min) => write!(f, "at least {}", kv::counted(min, "ready ring member")),
+            Condition::Service { name, min } => write!(f, "at least {} of {name}", kv::counted(min, "healthy instance")),
         }
     }
 }
@@ -214,6 +224,18 @@ async fn observe_health(agent: Option<&str>, passes: fn(&Health) -> bool, adject
     }
     let state = format!("the agent is not {adjective}");
     Ok(Observation::unmet(health.problems.values().fold(state, |state, problem| state + "; " + problem)))
+}
+
+/// Counts the healthy instances. If there are too few, the observation includes the reason of an unhealthy one.
+async fn observe_service(agent: Option<&str>, name: &str, min: u64) -> Result<Observation, Failure> {
+    let Instances { stale, instances, .. } = get(agent, &service::path(name)).await?.decode()?;
+    if stale {
+        return Ok(Observation::unmet("the agent has lost all its peers, and its list is stale"));
+    }
+    let Observation { met, state } = at_least(min, instances.iter().filter(|one| one.healthy).count() as u64, "healthy instance");
+    let unhealthy = instances.iter().find(|one| !met && !one.healthy);
+    let why = unhealthy.map(|one| format!("; on {}: {}", one.node, one.reason.as_deref().unwrap_or(one.status.as_str())));
+    Ok(Observation { met, state: format!("{state} of {name}{}", why.unwrap_or_default()) })
 }
 
 fn at_least(min: u64, count: u64, noun: &str) -> Observation {

@@ -3,26 +3,18 @@
 //! A change survives reloads and, with a data directory, restarts. It ends when the settings change the same tag, or when a
 //! command restores the configured value.
 
+use crate::data_file::{self, DataFile};
 use crate::settings::Settings;
 use bruit::{CallError, Node, Tags};
-use rustix::fs::{Mode, OFlags, openat, renameat};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::{self, ErrorKind, Write};
-use std::path::Path;
-use std::sync::Arc;
-use std::time::Duration;
+use std::io;
 use tokio::sync::Mutex;
-use tokio::time::timeout;
 use tracing::{info, warn};
 
 const LOG: &str = "bruit::agent::tags";
 /// The file in the data directory that stores the changes.
 const FILE: &str = "tags.json";
-const NEW_FILE: &str = "tags.json.new";
-/// A disk that takes longer to save the changes counts as failing.
-const SAVE_TIMEOUT: Duration = Duration::from_secs(10);
 
 type Map = BTreeMap<String, String>;
 
@@ -74,14 +66,10 @@ impl Restored {
         let Some(path) = settings.data_dir.as_ref().map(|dir| dir.join(FILE)) else {
             return Ok(Restored { tags: settings.tags.clone(), saved: Changes::new() });
         };
-        let saved = match std::fs::read(&path).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)) {
-            Ok(saved) => saved,
-            Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => Changes::new(),
-            Err(error) => {
-                warn!(target: LOG, file = %path.display(), %error, "cannot read the tags that commands set; set them again");
-                Changes::new()
-            }
-        };
+        let saved = data_file::read(&path).unwrap_or_else(|error| {
+            warn!(target: LOG, file = %path.display(), %error, "cannot read the tags that commands set; set them again");
+            Changes::new()
+        });
         let tags = apply(&settings.tags, &saved);
         let size = tags.iter().collect::<Tags>().size();
         if size > Tags::MAX {
@@ -108,48 +96,19 @@ pub(crate) enum TagError {
     NotSaved(io::Error),
 }
 
-/// The file that persists the changes.
-struct Store {
-    /// Held open, so that nothing is written to a directory that has replaced it.
-    dir: io::Result<File>,
-    /// The contents of the file, unless a failed write has left them unknown.
-    saved: Option<Changes>,
-}
-
-impl Store {
-    /// Replaces the file atomically, which blocks.
-    fn write(&mut self, changes: Changes) -> io::Result<()> {
-        let dir = self.dir.as_ref().map_err(|error| io::Error::new(error.kind(), error.to_string()))?;
-        let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::TRUNC | OFlags::CLOEXEC;
-        let mut file = File::from(openat(dir, NEW_FILE, flags, Mode::RUSR | Mode::WUSR)?);
-        file.write_all(&serde_json::to_vec_pretty(&changes)?)?;
-        file.sync_all()?;
-        self.saved = None;
-        renameat(dir, NEW_FILE, dir, FILE)?;
-        match dir.sync_all() {
-            // Not every file system can synchronise a directory.
-            Err(error) if !matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::Unsupported) => return Err(error),
-            _ => self.saved = Some(changes),
-        }
-        Ok(())
-    }
-}
-
 /// Changes the tags of a running node.
 pub(crate) struct AgentTags {
     node: Node,
     /// The tags of the settings. Locked from reading the node's tags until they are set and saved.
     configured: Mutex<Map>,
-    /// Locked until a write has ended, even if its caller has given up.
-    store: Option<Arc<Mutex<Store>>>,
+    file: Option<DataFile<Changes>>,
 }
 
 impl AgentTags {
     /// Takes over a node that was started with the `restored` tags, and discards the saved changes that the settings supersede.
     pub(crate) async fn new(node: Node, settings: &Settings, restored: Restored) -> AgentTags {
-        let open = |dir: &Path| Arc::new(Mutex::new(Store { dir: File::open(dir), saved: Some(restored.saved) }));
-        let tags =
-            AgentTags { node, configured: Mutex::new(settings.tags.clone()), store: settings.data_dir.as_deref().map(open) };
+        let file = settings.data_dir.as_deref().map(|dir| DataFile::open(dir, FILE, restored.saved));
+        let tags = AgentTags { node, configured: Mutex::new(settings.tags.clone()), file };
         let _logged = tags.save(changes(&settings.tags, &restored.tags)).await;
         tags
     }
@@ -192,16 +151,8 @@ impl AgentTags {
     }
 
     async fn save(&self, changes: Changes) -> io::Result<()> {
-        let Some(store) = self.store.clone() else { return Ok(()) };
-        let write = async {
-            let mut store = store.lock_owned().await;
-            if store.saved.as_ref() == Some(&changes) {
-                return Ok(());
-            }
-            tokio::task::spawn_blocking(move || store.write(changes)).await.map_err(io::Error::other)?
-        };
-        let late = |_| Err(io::Error::new(ErrorKind::TimedOut, format!("the disk did not answer within {SAVE_TIMEOUT:?}")));
-        let saved = timeout(SAVE_TIMEOUT, write).await.unwrap_or_else(late);
+        let Some(file) = &self.file else { return Ok(()) };
+        let saved = file.save(changes).await;
         saved.inspect_err(|error| warn!(target: LOG, file = FILE, %error, "cannot save the tags in the data directory"))
     }
 }

@@ -1,0 +1,150 @@
+//! HTTP, https, TCP and TTL checks, and the addresses that they may target.
+
+use super::server::{OK, Server};
+use super::{configure, run, start, statuses, wait_for};
+use crate::debian::{self, have};
+use crate::http::get;
+use crate::machine::{Agent, Machine, skipped};
+use crate::{share, wait};
+use rustls::pki_types::PrivateKeyDer;
+use rustls::{ServerConfig, ServerConnection, StreamOwned};
+use std::process::Command;
+use std::sync::Arc;
+
+#[test]
+fn an_http_check_survives_a_misbehaving_server_and_follows_no_redirect() {
+    let (machine, server) = (Machine::new(), Server::start());
+    let _agent = machine.start("a", &[]);
+    let add = |timeout| {
+        let url = format!("http://localhost:{}/health?full=1", server.at.port());
+        run(&machine, &format!("service add web --port 80 --check-http {url} --interval 100ms --timeout {timeout}"), 0)
+    };
+    add("1m");
+    for (response, expected) in [
+        ("HTTP/1.1 302 Found\r\nLocation: /moved\r\n\r\n".into(), "failing: HTTP 302 (redirects are not followed)"),
+        (format!("HTTP/1.1 200 OK\r\nX: {}\r\n\r\n", "x".repeat(300_000)), "failing: invalid HTTP response"),
+        ("HTTP/1.1 200 OK\r\nContent-Length: 999999999999\r\n\r\nnever ends".into(), "passing"),
+        ("\u{1b}[2JSSH-2.0\r\n\r\n".into(), "failing: invalid HTTP response"),
+    ] {
+        server.respond_with(&response);
+        wait_for(&machine, "web", expected);
+    }
+    add("150ms");
+    server.respond_with("");
+    wait_for(&machine, "web", "failing: timed out after 150ms");
+    server.respond_with(OK);
+    add("1m");
+    wait_for(&machine, "web", "passing");
+    assert!(server.requests().iter().all(|line| line == "GET /health?full=1 HTTP/1.1"), "{:?}", server.requests());
+}
+
+#[test]
+fn an_agent_is_not_ready_before_its_first_checks_and_never_overlaps_them() {
+    let (machine, server) = (Machine::new(), Server::start());
+    server.respond_with("");
+    let web = format!("services.web = {{ port = 80, check_http = 'http://{}', interval = '100ms', timeout = '1m' }}", server.at);
+    let _agent = start(&machine, &web);
+    let (status, body) = get(&machine, "/readyz");
+    assert!(status == 503 && body.contains("first check"), "{body}");
+    assert_eq!(statuses(&machine, "web"), "failing: not checked yet");
+    wait::until("the check connects", || !server.requests().is_empty());
+    assert!(get(&machine, "/metrics").1.contains("\nbruit_service_checks_total{result=\"fail\"} 0\n"));
+    configure(&machine, "");
+    run(&machine, "reload", 0);
+    run(&machine, "wait", 0);
+
+    // A service that is added later does not affect readiness.
+    run(&machine, &format!("service add web --port 80 --check-http http://{} --timeout 1m", server.at), 0);
+    wait::until("the first connection has closed", || server.requests().len() == 2);
+    assert_eq!(get(&machine, "/readyz").0, 200);
+}
+
+#[test]
+fn a_tcp_check_passes_while_the_port_is_open() {
+    let (machine, address) = (Machine::new(), share::address());
+    let _a = machine.start("a", &[]);
+    run(&machine, &format!("service add db --port 80 --check-tcp {address} --interval 100ms"), 0);
+    wait_for(&machine, "db", "failing: connection refused");
+    let listener = std::net::TcpListener::bind(&address).expect("the port is free");
+    wait_for(&machine, "db", "passing");
+    drop(listener);
+    wait_for(&machine, "db", "failing: connection refused");
+}
+
+#[test]
+fn an_https_check_verifies_the_certificate_unless_told_not_to() {
+    let machine = Machine::new();
+    let [(trusted, certificate), (untrusted, _)] = [(); 2].map(|()| {
+        let key = rcgen::generate_simple_self_signed(["localhost".into()]).unwrap();
+        let private = PrivateKeyDer::Pkcs8(key.signing_key.serialize_der().into());
+        #[allow(deprecated, reason = "only one provider is compiled in")]
+        let config = ServerConfig::builder().with_no_client_auth().with_single_cert(vec![key.cert.der().clone()], private);
+        let config = Arc::new(config.unwrap());
+        let server =
+            Server::wrapping(move |stream| StreamOwned::new(ServerConnection::new(Arc::clone(&config)).unwrap(), stream));
+        (server, key.cert.pem())
+    });
+    std::fs::write(machine.path("roots.pem"), certificate).expect("a file");
+    let mut command = machine.command(&["agent", "--node", "a", "--bind", "127.0.0.1:0"]);
+    let _agent = Agent::spawn(command.env("SSL_CERT_FILE", machine.path("roots.pem")).env_remove("SSL_CERT_DIR"));
+    for (name, check, expected) in [
+        ("valid", format!("localhost:{}", trusted.at.port()), "passing"),
+        ("name", trusted.at.to_string(), "failing: TLS certificate is for another name"),
+        ("issuer", format!("localhost:{}", untrusted.at.port()), "failing: TLS certificate is not trusted"),
+        ("skipped", format!("{} --tls-skip-verify", untrusted.at), "passing"),
+    ] {
+        run(&machine, &format!("service add {name} --port 443 --timeout 1m --check-http https://{check}"), 0);
+        wait_for(&machine, name, expected);
+    }
+}
+
+#[test]
+fn a_ttl_check_follows_reports_and_expires() {
+    let machine = Machine::new();
+    let _agent = machine.start("a", &[]);
+    run(&machine, "service add job --port 80 --check-ttl 1h", 0);
+    assert_eq!(statuses(&machine, "job"), "failing: not checked yet");
+    run(&machine, "service pass job", 0);
+    assert_eq!(statuses(&machine, "job"), "passing");
+    let printed = run(&machine, "service fail job --reason queue\u{1b}[2J\nfull", 0) + &run(&machine, "service ls", 0);
+    assert!(printed.matches("queue [2J full").count() == 2 && !printed.contains('\u{1b}'), "{printed}");
+    run(&machine, "service add job --port 80 --check-ttl 100ms", 0);
+    run(&machine, "service pass job", 0);
+    wait_for(&machine, "job", "failing: TTL expired");
+}
+
+#[test]
+fn only_the_settings_may_check_the_agent_itself() {
+    let (machine, http) = (Machine::new(), share::address());
+    let _agent = start(&machine, &format!("http = '{http}'\nservices.agent = {{ port = 80, check_tcp = '{http}' }}"));
+    wait_for(&machine, "agent", "passing");
+    for host in ["127.0.0.1", "0.0.0.0", "[::ffff:127.0.0.1]"] {
+        let line =
+            format!("service add web --port 80 --timeout 1m --check-http http://{}/livez", http.replace("127.0.0.1", host));
+        assert!(run(&machine, &line, 4).contains("the agent itself"), "{host}");
+    }
+}
+
+/// The agent has a network namespace to itself, in which every address of 192.0.2.0/24 leads to its own gossip port.
+#[test]
+fn a_registered_check_stops_connecting_when_the_node_loses_the_address() {
+    let tools = have(&[("iproute2", "ip"), ("util-linux", "unshare"), ("util-linux", "nsenter")]);
+    if let Err(why) = tools.and_then(|()| debian::run(Command::new("unshare").args(["-n", "true"]))) {
+        return skipped("the addresses of checks", &why);
+    }
+    let machine = Machine::new();
+    let script = "ip link set lo up && ip address add 192.0.2.1/32 dev lo && ip route add local 192.0.2.0/24 dev lo && \
+                  exec \"$0\" agent --node a --bind 0.0.0.0:7946 --advertise 127.0.0.1:7946 --encrypt off -c \"$1\"";
+    configure(&machine, "services.configured = { port = 80, check_tcp = '192.0.2.2:7946' }");
+    let mut command = Command::new("unshare");
+    command.args(["-n", "sh", "-c", script, env!("CARGO_BIN_EXE_bruit"), &machine.path("bruit.toml")]);
+    let agent = Agent::spawn(command.env("XDG_RUNTIME_DIR", &machine.0));
+    wait_for(&machine, "configured", "passing");
+    let add = |host| format!("service add web --port 80 --interval 100ms --timeout 1m --check-tcp {host}:7946");
+    assert!(run(&machine, &add("192.0.2.2"), 4).contains("not an address of this node"));
+    run(&machine, &add("192.0.2.1"), 0);
+    wait_for(&machine, "web", "passing");
+    let remove = format!("-n -t {} ip address del 192.0.2.1/32 dev lo", agent.child.id());
+    debian::run(Command::new("nsenter").args(remove.split(' '))).expect("the address is removed");
+    wait_for(&machine, "web", "failing: the target is not an address of this node");
+}

@@ -1,0 +1,74 @@
+//! A small JSON file in the data directory, which is replaced atomically.
+
+use rustix::fs::{Mode, OFlags, openat, renameat};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use std::fs::File;
+use std::io::{self, ErrorKind, Write};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::Mutex;
+use tokio::time::timeout;
+
+/// A disk that takes longer to save the file counts as failing.
+const SAVE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Reads a file, which blocks. A missing file has the default value.
+pub(crate) fn read<T: DeserializeOwned + Default>(path: &Path) -> io::Result<T> {
+    match std::fs::read(path) {
+        Ok(bytes) => serde_json::from_slice(&bytes).map_err(|error| io::Error::new(ErrorKind::InvalidData, error)),
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => Ok(T::default()),
+        Err(error) => Err(error),
+    }
+}
+
+/// The writer of one file. It is locked until a write has ended, even if its caller has given up.
+pub(crate) struct DataFile<T>(Arc<Mutex<Writer<T>>>);
+
+impl<T: Serialize + PartialEq + Send + 'static> DataFile<T> {
+    /// Takes over the file `name` in `dir`, which contains `saved`.
+    pub(crate) fn open(dir: &Path, name: &'static str, saved: T) -> DataFile<T> {
+        DataFile(Arc::new(Mutex::new(Writer { dir: File::open(dir), name, saved: Some(saved) })))
+    }
+
+    /// Makes `value` durable, unless the file already contains it. After an error, the file has either the old or the new value.
+    pub(crate) async fn save(&self, value: T) -> io::Result<()> {
+        let write = async {
+            let mut writer = Arc::clone(&self.0).lock_owned().await;
+            if writer.saved.as_ref() == Some(&value) {
+                return Ok(());
+            }
+            tokio::task::spawn_blocking(move || writer.write(value)).await.map_err(io::Error::other)?
+        };
+        let late = |_| Err(io::Error::new(ErrorKind::TimedOut, format!("the disk did not answer within {SAVE_TIMEOUT:?}")));
+        timeout(SAVE_TIMEOUT, write).await.unwrap_or_else(late)
+    }
+}
+
+struct Writer<T> {
+    /// Held open, so that nothing is written to a directory that has replaced it.
+    dir: io::Result<File>,
+    name: &'static str,
+    /// The contents of the file, unless a failed write has left them unknown.
+    saved: Option<T>,
+}
+
+impl<T: Serialize> Writer<T> {
+    /// Replaces the file, which blocks.
+    fn write(&mut self, value: T) -> io::Result<()> {
+        let dir = self.dir.as_ref().map_err(|error| io::Error::new(error.kind(), error.to_string()))?;
+        let (new, flags) = (format!("{}.new", self.name), OFlags::WRONLY | OFlags::CREATE | OFlags::TRUNC | OFlags::CLOEXEC);
+        let mut file = File::from(openat(dir, &new, flags, Mode::RUSR | Mode::WUSR)?);
+        file.write_all(&serde_json::to_vec_pretty(&value)?)?;
+        file.sync_all()?;
+        self.saved = None;
+        renameat(dir, &new, dir, self.name)?;
+        match dir.sync_all() {
+            // Not every file system can synchronise a directory.
+            Err(error) if !matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::Unsupported) => return Err(error),
+            _ => self.saved = Some(value),
+        }
+        Ok(())
+    }
+}

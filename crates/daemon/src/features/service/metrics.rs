@@ -1,0 +1,35 @@
+//! The metrics of the catalog and of the local checks.
+
+use super::catalog::{status, summaries};
+use crate::agent::Agent;
+use crate::metrics::{Exposition, escaped};
+use bruit::service::{Catalog, ServiceError};
+use bruit_api::service::InstanceStatus::{Draining, Failing, Passing};
+use std::sync::atomic::Ordering::Relaxed;
+
+pub(super) fn write(page: &mut Exposition, agent: &Agent) {
+    let registry = &agent.services;
+    let catalog = match registry.services.catalog() {
+        Err(ServiceError::PartialMembership) => return,
+        catalog => catalog.ok(),
+    };
+    page.gauge("services_synced", "1 if the agent answers queries for services.", u8::from(catalog.is_some()));
+    let is_stale = catalog.as_ref().is_some_and(Catalog::is_stale);
+    page.gauge("services_stale", "1 if the agent has lost all its peers and answers from its last list.", u8::from(is_stale));
+
+    let label = |service: &str| format!("service=\"{}\"", escaped(service));
+    let services = catalog.as_ref().map(summaries).unwrap_or_default();
+    let all = services.iter().map(|service| (label(&service.name), service.instances));
+    page.family("service_instances", "gauge", "Instances of the service in the cluster. Omitted until synced.", all);
+    let healthy = services.iter().map(|service| (label(&service.name), service.healthy));
+    page.family("service_healthy_instances", "gauge", "Healthy instances of the service. Omitted until synced.", healthy);
+
+    let table = registry.table();
+    let statuses = table.instances.iter().flat_map(|(name, instance)| {
+        let current = status(instance.service().status());
+        [Passing, Failing, Draining].map(|one| (format!("{},status=\"{one}\"", label(name)), u8::from(one == current)))
+    });
+    page.family("service_local_status", "gauge", "1 for the current status of each of this agent's services.", statuses);
+    let results = [("pass", registry.signals.passed.load(Relaxed)), ("fail", registry.signals.failed.load(Relaxed))];
+    page.counters("service_checks_total", "Results of this agent's checks, including reports for TTL checks.", "result", results);
+}

@@ -1,0 +1,125 @@
+//! The task that runs one check and keeps its state.
+
+use super::LOG;
+use super::check_state::{CheckState, Now};
+use super::definition::{Check, Probe};
+use super::probe;
+use super::target::{Reach, Target};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::SystemTime;
+use tokio::sync::{Notify, watch};
+use tokio::task::AbortHandle;
+use tokio::time::{Instant, sleep_until, timeout_at};
+use tracing::{info, warn};
+
+/// What the checks of an agent report to it.
+#[derive(Default)]
+pub(super) struct Signals {
+    /// An instance must be published again.
+    pub(super) unpublished: Notify,
+    /// The saved file must be written again.
+    pub(super) unsaved: Notify,
+    pub(super) passed: AtomicU64,
+    pub(super) failed: AtomicU64,
+}
+
+impl Signals {
+    pub(super) fn count(&self, has_passed: bool) {
+        if has_passed { &self.passed } else { &self.failed }.fetch_add(1, Ordering::Relaxed);
+    }
+}
+
+pub(super) fn now() -> Now {
+    Now { instant: Instant::now(), unix_ms: bruit_observer::unix_ms(SystemTime::now()) }
+}
+
+/// A running check. Dropping it stops the check.
+pub(super) struct Monitor {
+    shared: Arc<Shared>,
+    task: Option<AbortHandle>,
+}
+
+struct Shared {
+    service: String,
+    state: watch::Sender<CheckState>,
+    signals: Arc<Signals>,
+}
+
+impl Monitor {
+    /// Starts a check. A probe runs at once.
+    pub(super) fn start(service: &str, check: &Check, reach: Reach, state: CheckState, signals: &Arc<Signals>) -> Monitor {
+        let shared = Arc::new(Shared { service: service.into(), state: watch::Sender::new(state), signals: Arc::clone(signals) });
+        let task = match check {
+            Check::None => None,
+            Check::Probe(probe) => Some(tokio::spawn(Arc::clone(&shared).run_probes(probe.clone(), reach))),
+            Check::Ttl(_) => Some(tokio::spawn(Arc::clone(&shared).enforce_deadline())),
+        };
+        Monitor { shared, task: task.map(|task| task.abort_handle()) }
+    }
+
+    pub(super) fn state(&self) -> watch::Ref<'_, CheckState> {
+        self.shared.state.borrow()
+    }
+
+    pub(super) fn update(&self, change: impl FnOnce(&mut CheckState)) {
+        self.shared.update(change);
+    }
+
+    /// Waits until a probe has had a result.
+    pub(super) async fn first_result(&self) {
+        _ = self.shared.state.subscribe().wait_for(|state| state.has_result).await;
+    }
+}
+
+impl Drop for Monitor {
+    fn drop(&mut self) {
+        self.task.iter().for_each(AbortHandle::abort);
+    }
+}
+
+impl Shared {
+    fn update(&self, change: impl FnOnce(&mut CheckState)) {
+        self.state.send_modify(|state| {
+            let before = state.clone();
+            change(state);
+            match &state.verdict {
+                verdict if *verdict == before.verdict => {}
+                Ok(()) => info!(target: LOG, service = self.service, "the check passes"),
+                Err(reason) => warn!(target: LOG, service = self.service, reason, "the check fails"),
+            }
+            if (&state.verdict, state.has_result) != (&before.verdict, before.has_result) {
+                self.signals.unpublished.notify_one();
+            }
+            if state.expiry_ms != before.expiry_ms {
+                self.signals.unsaved.notify_one();
+            }
+        });
+    }
+
+    /// Runs one probe at a time. One that takes longer than the interval delays the next.
+    async fn run_probes(self: Arc<Self>, probe: Probe, reach: Reach) {
+        let mut target = Target::new(&probe.host, probe.port, reach);
+        loop {
+            let next = Instant::now() + probe.interval;
+            let result = probe::run(&probe, &mut target).await;
+            self.signals.count(result.is_ok());
+            self.update(|state| state.record(result, probe.thresholds));
+            sleep_until(next).await;
+        }
+    }
+
+    async fn enforce_deadline(self: Arc<Self>) {
+        let mut state = self.state.subscribe();
+        loop {
+            let deadline = state.borrow_and_update().deadline;
+            match deadline {
+                Some(deadline) if timeout_at(deadline, state.changed()).await.is_err() => {
+                    self.update(|state| state.expire(Instant::now()));
+                }
+                Some(_) => {}
+                None => _ = state.changed().await,
+            }
+        }
+    }
+}

@@ -1,0 +1,58 @@
+//! `/v1/sd/prometheus`: the catalog in the format of Prometheus's HTTP service discovery.
+
+use super::catalog::{read, select, service_name};
+use crate::agent::Agent;
+use axum::Json;
+use axum::extract::State;
+use bruit_api::service::{Instance, TargetGroup, TargetQuery};
+use bruit_http::{JsonResult, Query};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// Fails while the agent has not synced, so that Prometheus keeps the targets that it has.
+pub(super) async fn targets(State(agent): State<Arc<Agent>>, Query(query): Query<TargetQuery>) -> JsonResult<Vec<TargetGroup>> {
+    let (service, catalog) = (query.service.as_deref().map(service_name).transpose()?, read(&agent)?);
+    let instances = select(&catalog, service.as_deref(), query.healthy);
+    Ok(Json(instances.into_iter().map(|instance| group(instance, catalog.is_stale())).collect()))
+}
+
+fn group(instance: Instance, is_stale: bool) -> TargetGroup {
+    let fixed = [
+        ("service", instance.service.clone()),
+        ("node", instance.node.clone()),
+        ("status", instance.status.to_string()),
+        ("healthy", instance.healthy.to_string()),
+        ("stale", is_stale.to_string()),
+    ];
+    let fixed = fixed.map(|(name, value)| (format!("__meta_bruit_{name}"), value));
+    let tags = label_names(&instance.tags).into_iter().map(|(name, value)| (format!("__meta_bruit_tag_{name}"), value.into()));
+    TargetGroup { targets: vec![instance.endpoint()], labels: fixed.into_iter().chain(tags).collect() }
+}
+
+/// Replaces the characters that a label name cannot have with `_`. If that name is taken, appends `_2`, `_3` and so on. A tag
+/// whose name is valid always keeps it.
+fn label_names(tags: &BTreeMap<String, String>) -> BTreeMap<String, &str> {
+    let mut labels = BTreeMap::new();
+    for (tag, value) in tags {
+        let base = tag.replace(|c: char| !c.is_ascii_alphanumeric(), "_");
+        let (mut name, mut suffix) = (base.clone(), 1);
+        while name != *tag && (tags.contains_key(&name) || labels.contains_key(&name)) {
+            suffix += 1;
+            name = format!("{base}_{suffix}");
+        }
+        labels.insert(name, value.as_str());
+    }
+    labels
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tag_names_become_distinct_valid_labels() {
+        let tags = ["a-b", "a.b", "a_b", "a_b_2", "zoné"].map(|name| (name.to_owned(), name.to_owned())).into();
+        let expected = [("a_b", "a_b"), ("a_b_2", "a_b_2"), ("a_b_3", "a-b"), ("a_b_4", "a.b"), ("zon_", "zoné")];
+        assert_eq!(label_names(&tags), expected.map(|(label, tag)| (label.to_owned(), tag)).into());
+    }
+}

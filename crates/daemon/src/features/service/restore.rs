@@ -1,0 +1,101 @@
+//! Restores the agent's services before its node starts, so that the node's first announcement has their true status.
+
+use super::LOG;
+use super::definition::Definition;
+use super::table::{Definitions, Saved, Source, Table, log_superseded};
+use crate::data_file;
+use crate::settings::Settings;
+use bruit::Membership;
+use bruit::service::{MAX_SERVICES_PER_NODE, Service};
+use futures_util::future::join_all;
+use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+use std::{error, fmt};
+use tokio::time::timeout;
+use tracing::warn;
+
+/// The file in the data directory that stores registrations, drains and TTLs.
+pub(super) const FILE: &str = "services.json";
+/// How long the start waits for the first checks. The agent's own probes are not answered meanwhile, and Kubernetes gives them a
+/// second. A slower check delays only readiness.
+const FIRST_CHECK_WAIT: Duration = Duration::from_millis(750);
+
+/// The saved services cannot be used. Starting without them would lose registrations and end drains.
+#[derive(Debug)]
+pub(crate) struct RestoreError {
+    path: PathBuf,
+    cause: io::Error,
+}
+
+impl RestoreError {
+    /// Returns whether another start would fail in the same way.
+    pub(crate) fn is_permanent(&self) -> bool {
+        matches!(self.cause.kind(), ErrorKind::InvalidData | ErrorKind::PermissionDenied | ErrorKind::IsADirectory)
+    }
+}
+
+impl fmt::Display for RestoreError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (path, cause) = (self.path.display(), &self.cause);
+        write!(f, "cannot restore the services from {path}: {cause}; repair the file, or delete it and register them again")
+    }
+}
+
+impl error::Error for RestoreError {}
+
+/// The services that an agent starts with. Their checks are running.
+pub(crate) struct Restored {
+    pub(super) table: Table,
+    /// The contents of the file, or `None` if the agent must not write it.
+    pub(super) saved: Option<Saved>,
+}
+
+impl Restored {
+    /// Reads the saved services, which blocks, and runs the first checks. `listeners` are the agent's HTTP listeners.
+    pub(crate) async fn start(settings: &Settings, listeners: Arc<[SocketAddr]>) -> Result<Restored, RestoreError> {
+        let (mut table, configured) = (Table::new(listeners), &settings.services.configured);
+        let (saved, registered) = match settings.data_dir.as_ref().map(|dir| dir.join(FILE)) {
+            Some(path) if settings.membership == Membership::Partial => {
+                if path.exists() {
+                    warn!(target: LOG, file = %path.display(), "services require full membership, so the saved ones are ignored");
+                }
+                return Ok(Restored { table, saved: None });
+            }
+            Some(path) => {
+                let read = data_file::read(&path).and_then(|saved| Ok((registered(&saved, configured)?, saved)));
+                read.map(|(registered, saved)| (saved, registered)).map_err(|cause| RestoreError { path, cause })?
+            }
+            None => Default::default(),
+        };
+        configured.values().for_each(|definition| table.restore(Arc::clone(definition), Source::Settings, &saved));
+        registered.into_iter().for_each(|definition| table.restore(Arc::new(definition), Source::Api, &saved));
+        let probed = table.instances.values().filter(|instance| instance.awaits_first_probe());
+        _ = timeout(FIRST_CHECK_WAIT, join_all(probed.map(|instance| instance.monitor.first_result()))).await;
+        Ok(Restored { table, saved: Some(saved) })
+    }
+
+    /// Returns the services with their current status.
+    pub(crate) fn services(&self) -> Vec<Service> {
+        self.table.instances.values().map(|instance| instance.service()).collect()
+    }
+}
+
+/// Returns the saved registrations that the settings do not supersede.
+fn registered(saved: &Saved, configured: &Definitions) -> io::Result<Vec<Definition>> {
+    let invalid = |why: String| io::Error::new(ErrorKind::InvalidData, why);
+    let mut all = Vec::new();
+    for (name, instance) in &saved.services {
+        let Some(registration) = instance.registration.clone() else { continue };
+        let definition = Definition::new(name, registration).map_err(|why| invalid(format!("service {name:?}: {why}")))?;
+        if configured.contains_key(definition.name()) { log_superseded(name) } else { all.push(definition) }
+    }
+    match all.len() + configured.len() {
+        total if total > MAX_SERVICES_PER_NODE => {
+            Err(invalid(format!("with those of the settings there are {total}, but the limit is {MAX_SERVICES_PER_NODE}")))
+        }
+        _ => Ok(all),
+    }
+}
