@@ -79,6 +79,11 @@ impl<P: Protocol> Node<P> {
         }
     }
 
+    /// Returns whether all traffic is encrypted.
+    pub fn requires_encryption(&self) -> bool {
+        !self.effects.envelope.accepts_plaintext()
+    }
+
     /// Returns the local node's id.
     pub fn id(&self) -> PeerId {
         self.effects.me
@@ -250,6 +255,22 @@ where
         let result = self.turn(f);
         self.settle();
         result
+    }
+
+    /// Like [`set_encryption`](Node::set_encryption), but also resets the streams that the new settings would not accept, and
+    /// those that were opened while encryption was required and could now start in plaintext.
+    pub fn change_encryption(&mut self, now: Now, label: &str, encryption: Option<EncryptionConfig>) {
+        self.enter(now);
+        let was_required = self.requires_encryption();
+        self.set_encryption(label, encryption);
+        let is_weakened = was_required && !self.requires_encryption();
+        for id in self.effects.streams.ids() {
+            let Some(s) = self.effects.streams.get(id) else { continue };
+            if s.channel.is_revoked(&self.effects.envelope) || (is_weakened && !s.inbound && !s.channel.has_sent_hello()) {
+                self.reset_stream(id);
+            }
+        }
+        self.settle();
     }
 
     /// Handles a received datagram.

@@ -149,6 +149,16 @@ impl Channel {
         matches!(self.kind, Kind::Plaintext { .. })
     }
 
+    /// Returns whether the envelope would no longer accept the stream: it is plaintext while encryption is required, or its key
+    /// has been removed.
+    pub fn is_revoked(&self, envelope: &Envelope) -> bool {
+        match &self.kind {
+            Kind::Outbound(_) | Kind::Inbound => false,
+            Kind::Plaintext { .. } => !envelope.accepts_plaintext(),
+            Kind::Encrypted(noise) => envelope.local_session().is_some_and(|local| local.keys.ids().all(|id| id != noise.key)),
+        }
+    }
+
     /// Returns whether the local side has produced its hello or handshake message.
     pub fn has_sent_hello(&self) -> bool {
         !matches!(self.kind, Kind::Outbound(_) | Kind::Inbound | Kind::Plaintext { hello_sent: false, .. })

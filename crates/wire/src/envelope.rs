@@ -100,7 +100,7 @@ impl Envelope {
     }
 
     /// Returns whether plaintext is accepted.
-    pub(crate) fn accepts_plaintext(&self) -> bool {
+    pub fn accepts_plaintext(&self) -> bool {
         self.active().is_none_or(|s| s.mode() != Some(Mode::Require))
     }
 

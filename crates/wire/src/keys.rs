@@ -8,9 +8,10 @@ use zeroize::{Zeroize, Zeroizing};
 /// The size of an AES-256 key in bytes.
 const SIZE: usize = 32;
 
-/// The key derivation labels for datagrams and streams. Each use of the cluster key has its own label.
+/// The key derivation labels for datagrams, streams and wrapped keys. Each use of the cluster key has its own label.
 const DATAGRAM: &[u8] = b"datagram 1";
 const STREAM: &[u8] = b"stream 1";
+const WRAP: &[u8] = b"key wrap 1";
 
 /// A short identifier of a key, for display and comparison. It reveals nothing about the key's bytes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -50,7 +51,7 @@ impl Key {
 
 /// The encryption keys of a cluster. The first (primary) key encrypts, and any key can decrypt. Clones share the keys.
 #[derive(Clone)]
-pub struct KeyRing(Arc<[Key]>);
+pub struct KeyRing(Arc<[Arc<Key>]>);
 
 /// The error for an invalid key file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -85,7 +86,7 @@ impl KeyRing {
 
     /// Creates a key ring with one new key. The caller must draw `entropy` from the operating system.
     pub fn generate(entropy: [u8; SIZE]) -> KeyRing {
-        KeyRing([Key::new(Zeroizing::new(entropy))].into())
+        KeyRing([Arc::new(Key::new(Zeroizing::new(entropy)))].into())
     }
 
     /// Parses a key file, which has one key per line in hex or base64. Blank lines and `#` comments are ignored.
@@ -93,7 +94,7 @@ impl KeyRing {
     /// # Errors
     /// [`BadKeys`], which identifies a line by its number and never includes its contents.
     pub fn parse(text: &str) -> Result<KeyRing, BadKeys> {
-        let mut keys: Vec<Key> = Vec::new();
+        let mut keys: Vec<Arc<Key>> = Vec::new();
         let text = text.trim_start_matches('\u{feff}');
         // Lines end with LF or CR LF. A file without any LF uses CR.
         let end = if text.contains('\n') { '\n' } else { '\r' };
@@ -102,14 +103,7 @@ impl KeyRing {
             if encoded.is_empty() {
                 continue;
             }
-            let key = Key::new(decode(encoded).ok_or(BadKeys::Line(i + 1))?);
-            if keys.iter().any(|k| k.id == key.id) {
-                return Err(BadKeys::Twice(i + 1));
-            }
-            if keys.len() == KeyRing::MAX {
-                return Err(BadKeys::TooMany);
-            }
-            keys.push(key);
+            push(&mut keys, Arc::new(Key::new(decode(encoded).ok_or(BadKeys::Line(i + 1))?)), i + 1)?;
         }
         if keys.is_empty() { Err(BadKeys::Empty) } else { Ok(KeyRing(keys.into())) }
     }
@@ -140,7 +134,7 @@ impl KeyRing {
         KeyRing::parse(&text)
     }
 
-    /// Formats the keys as a key file. This is the only way to extract key bytes, and the result is zeroed on drop.
+    /// Formats the keys as a key file. This is the only way to get unencrypted key bytes, and the result is zeroed on drop.
     pub fn print(&self) -> Zeroizing<String> {
         // Allocate once, because reallocating would leave copies of the keys in memory.
         let mut text = Zeroizing::new(String::with_capacity(self.0.len() * (2 * SIZE + 16)));
@@ -160,6 +154,45 @@ impl KeyRing {
         self.0.iter().map(|k| k.id)
     }
 
+    /// Returns the id of the key that encrypts.
+    pub fn primary_id(&self) -> KeyId {
+        self.0[0].id
+    }
+
+    /// Iterates over the keys, each as a ring of its own.
+    pub fn split(&self) -> impl Iterator<Item = KeyRing> {
+        self.0.iter().map(|key| KeyRing([Arc::clone(key)].into()))
+    }
+
+    /// Creates a ring with the keys of `rings`, in order.
+    ///
+    /// # Errors
+    /// [`BadKeys`] if there is no key, a key is repeated, or there are too many.
+    pub fn join<'a>(rings: impl IntoIterator<Item = &'a KeyRing>) -> Result<KeyRing, BadKeys> {
+        let mut keys = Vec::new();
+        for (i, key) in rings.into_iter().flat_map(|ring| ring.0.iter()).enumerate() {
+            push(&mut keys, Arc::clone(key), i + 1)?;
+        }
+        if keys.is_empty() { Err(BadKeys::Empty) } else { Ok(KeyRing(keys.into())) }
+    }
+
+    /// Encrypts the primary key of `key` with this ring's, for buffers that are not zeroed. `nonce` must be random.
+    pub fn wrap_key(&self, key: &KeyRing, nonce: [u8; aead::NONCE_LEN]) -> Vec<u8> {
+        let (mut text, unique) = (key.0[0].bytes.clone(), aead::Nonce::assume_unique_for_key(nonce));
+        let tag = self.0[0].wrapping().seal_in_place_separate_tag(unique, aead::Aad::empty(), &mut *text);
+        [&nonce[..], &text[..], tag.expect("32 bytes are within the limit of AES-GCM").as_ref()].concat()
+    }
+
+    /// Decrypts the result of [`wrap_key`](KeyRing::wrap_key). Returns `None` unless a key of this ring encrypted it.
+    pub fn unwrap_key(&self, wrapped: &[u8]) -> Option<KeyRing> {
+        let (nonce, ciphertext) = wrapped.split_first_chunk::<{ aead::NONCE_LEN }>()?;
+        self.0.iter().find_map(|key| {
+            let (mut text, nonce) = (Zeroizing::new(ciphertext.to_vec()), aead::Nonce::assume_unique_for_key(*nonce));
+            let bytes = key.wrapping().open_in_place(nonce, aead::Aad::empty(), &mut text).ok()?;
+            Some(KeyRing::generate(<[u8; SIZE]>::try_from(&*bytes).ok()?))
+        })
+    }
+
     /// Returns the primary key's id bits, and the key derived from it that encrypts the datagrams of `session`.
     pub(crate) fn datagram_encryption_key(&self, session: u64) -> (u8, aead::LessSafeKey) {
         (id_bits(self.0[0].id), self.0[0].datagram(session))
@@ -175,9 +208,9 @@ impl KeyRing {
         (id_bits(self.0[0].id), &self.0[0].stream)
     }
 
-    /// Returns the candidate pre-shared keys for an inbound stream that carries these key id bits.
-    pub(crate) fn responder_psks(&self, bits: u8) -> impl Iterator<Item = &[u8; SIZE]> {
-        self.0.iter().filter(move |k| id_bits(k.id) == bits).map(|k| &*k.stream)
+    /// Returns the candidate pre-shared keys, with their ids, for an inbound stream that carries these key id bits.
+    pub(crate) fn responder_psks(&self, bits: u8) -> impl Iterator<Item = (KeyId, &[u8; SIZE])> {
+        self.0.iter().filter(move |k| id_bits(k.id) == bits).map(|k| (k.id, &*k.stream))
     }
 }
 
@@ -195,6 +228,25 @@ impl Key {
         let okm = self.datagram.expand(&info, &aead::AES_256_GCM).expect("32 bytes are within HKDF's output limit");
         aead::LessSafeKey::new(aead::UnboundKey::from(okm))
     }
+
+    /// Derives the key that wraps other keys with HKDF-SHA256: salt "key wrap 1", the cluster key, and no info.
+    fn wrapping(&self) -> aead::LessSafeKey {
+        let prk = hkdf::Salt::new(hkdf::HKDF_SHA256, WRAP).extract(&*self.bytes);
+        let okm = prk.expand(&[], &aead::AES_256_GCM).expect("32 bytes are within HKDF's output limit");
+        aead::LessSafeKey::new(aead::UnboundKey::from(okm))
+    }
+}
+
+/// Appends a key that was found on `line`.
+fn push(keys: &mut Vec<Arc<Key>>, key: Arc<Key>, line: usize) -> Result<(), BadKeys> {
+    if keys.iter().any(|k| k.id == key.id) {
+        return Err(BadKeys::Twice(line));
+    }
+    if keys.len() == KeyRing::MAX {
+        return Err(BadKeys::TooMany);
+    }
+    keys.push(key);
+    Ok(())
 }
 
 /// Returns the five bits of a key id that are sent on the wire.

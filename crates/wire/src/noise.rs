@@ -13,6 +13,7 @@ use crate::config::EntropySource;
 use crate::envelope::validate_sender;
 use crate::frames::{Buffer, Hello, put_length};
 use crate::header::{ENCRYPTED, KEY, TAG};
+use crate::keys::KeyId;
 use crate::local_session::LocalSession;
 use crate::mismatch::{HANDSHAKE_FAILED, UNKNOWN_KEY};
 use crate::noise_resolver::NoiseResolver;
@@ -50,6 +51,8 @@ enum Handshake {
 /// One end of an encrypted stream.
 pub(crate) struct Noise {
     state: Handshake,
+    /// The cluster key that authenticated the stream.
+    pub(crate) key: KeyId,
     /// The handshake message that has not been written yet.
     pending_handshake: Vec<u8>,
     /// Whether the peer's end-of-stream record has arrived.
@@ -64,20 +67,25 @@ impl Noise {
         let mut pending_handshake = vec![0; INITIATION_SIZE];
         pending_handshake[0] = ENCRYPTED | bits;
         write(&mut handshake, local.me, to, &mut pending_handshake[1..]).expect("the first handshake message cannot fail");
-        Noise { state: Handshake::AwaitingResponse(Box::new(handshake)), pending_handshake, ended: false }
+        Noise {
+            state: Handshake::AwaitingResponse(Box::new(handshake)),
+            key: local.keys.primary_id(),
+            pending_handshake,
+            ended: false,
+        }
     }
 
     /// Responds to `opening`, the initiator's handshake message.
     pub(crate) fn respond(local: &LocalSession, opening: &[u8]) -> Result<(Noise, Hello), Malformed> {
         let bits = key_bits(opening[0])?;
         let mut reason = UNKNOWN_KEY;
-        for psk in local.keys.responder_psks(bits) {
+        for (key, psk) in local.keys.responder_psks(bits) {
             reason = HANDSHAKE_FAILED;
             let mut handshake = builder(local, psk, |b| b.build_responder());
             let Some(hello) = read(&mut handshake, local.me, &opening[1..])? else { continue };
             let mut pending_handshake = vec![0; RESPONSE_SIZE];
             write(&mut handshake, local.me, hello.sender, &mut pending_handshake)?;
-            return Ok((Noise { state: ready(handshake), pending_handshake, ended: false }, hello));
+            return Ok((Noise { state: ready(handshake), key, pending_handshake, ended: false }, hello));
         }
         Err(reason)
     }

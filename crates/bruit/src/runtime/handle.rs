@@ -209,6 +209,8 @@ impl<P: Stack, E: SubscriberEvent> Handle<P, E> {
 
     /// Replaces the encryption mode and keys. The first key encrypts; any key can decrypt.
     ///
+    /// Open streams end if their key is removed, or if they are plaintext and encryption is now required.
+    ///
     /// # Errors
     /// Returns [`CallError`] if the mode requires a key and `keys` is `None`, or if the node has stopped. Nothing is changed.
     ///
@@ -221,7 +223,7 @@ impl<P: Stack, E: SubscriberEvent> Handle<P, E> {
             None => return Err(CallError::NoKey),
         };
         let label = self.0.label.clone();
-        Ok(self.call(move |node, _| node.set_encryption(&label, encryption)).await?)
+        Ok(self.call(move |node, now| node.change_encryption(now, &label, encryption)).await?)
     }
 
     /// Subscribes to the protocol's future events. Up to [`event_capacity`](Handle::event_capacity) are buffered.

@@ -180,6 +180,43 @@ fn clock_divergence_resets_encrypted_streams() {
 }
 
 #[test]
+fn a_stream_ends_when_its_key_is_removed_or_plaintext_is_no_longer_accepted() {
+    let [old, new] = [7, 8].map(|byte| KeyRing::generate([byte; 32]));
+    let both = KeyRing::join([&new, &old]).unwrap();
+    for (is_encrypted, mode, keys, survives) in [
+        (true, Mode::Require, &both, true),
+        (true, Mode::Require, &new, false),
+        (false, Mode::Permissive, &old, true),
+        (false, Mode::Require, &old, false),
+    ] {
+        for end in [1, 2] {
+            let mut w = if is_encrypted { world(2, Mode::Require, true) } else { World::new(2) };
+            w.pace = Duration::from_millis(10);
+            w.turn(1, |p, cx| p.fetch(cx, id(2), 1_000, Class::Bulk));
+            w.run(Duration::from_millis(100));
+            let (now, fresh) = (w.clock(), Arc::new(|| FRESH.fetch_add(1, Ordering::Relaxed)));
+            w.node(end).change_encryption(
+                now,
+                &settings(end).label,
+                Some(EncryptionConfig { mode, keys: keys.clone(), session: 9, fresh }),
+            );
+            assert_eq!(w.node(end).streams(), usize::from(survives), "{mode:?} with {keys:?} at node {end}");
+        }
+    }
+}
+
+#[test]
+fn a_stream_that_is_opened_while_encryption_is_required_never_starts_in_plaintext() {
+    let mut w = world(2, Mode::Require, true);
+    w.turn(1, |p, cx| p.fetch(cx, id(2), 1, Class::Ask));
+    let now = w.clock();
+    w.node(1).change_encryption(now, &settings(1).label, None);
+    w.drain(1);
+    w.run(Duration::from_secs(1));
+    assert!(w.written.is_empty() && w.log(1).last().unwrap() == "1 Closed(Reset)", "{:?}", w.log(1));
+}
+
+#[test]
 fn encryption_can_be_enabled_and_disabled_at_runtime() {
     let mut w = World::new(2);
     let config = |mode, session| {
