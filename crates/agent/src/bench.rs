@@ -13,6 +13,7 @@ mod overlay;
 mod query;
 mod requests;
 mod ring;
+mod rotate;
 mod serf;
 mod simulated;
 mod sockets;
@@ -37,6 +38,7 @@ pub(crate) fn run(command: Bench, format: Format) -> Result<ExitCode> {
         Bench::Serf(options) => serf::serf(&options, format),
         Bench::Requests(options) => requests::requests(&options, format),
         Bench::Query(options) => query::query(&options, format),
+        Bench::Rotate(options) => rotate::rotate(&options, format),
         Bench::Stack(options) => Ok(simulated::stack(&options, format)),
         Bench::Scale(options) => Ok(simulated::scale(&options, format)),
         Bench::Cluster(options) => cluster(&options, format),

@@ -27,7 +27,7 @@ pub(crate) use aggregate::{AggregateCommand, FilterOptions, QueryOptions};
 pub(crate) use decode::DecodeOptions;
 pub(crate) use event::{EventCommand, EventOptions};
 pub(crate) use handle::{EventFilter, HandleOptions, MAX_QUEUE, MemberEvent};
-pub(crate) use keys::Keys;
+pub(crate) use keys::{Keys, RotateOptions};
 pub(crate) use kv::{AckOptions, KvCommand, WriteOptions};
 pub(crate) use members::MemberFilter;
 pub(crate) use query::QueryCommand;
@@ -143,7 +143,7 @@ pub(crate) enum Command {
     /// Validate or show an agent's settings.
     #[command(subcommand)]
     Config(Config),
-    /// Generate or list encryption keys.
+    /// Generate, list or rotate encryption keys.
     #[command(subcommand)]
     Keys(Keys),
     Handle(HandleOptions),

@@ -5,6 +5,7 @@ mod cursor;
 mod find;
 mod handle;
 mod http;
+mod keys;
 mod kv;
 mod members;
 mod monitor;
@@ -18,8 +19,8 @@ mod wait;
 mod watch;
 
 use crate::cli::{
-    AggregateCommand, Client, EventCommand, EventOptions, Format, HandleOptions, KvCommand, Output, QueryCommand, ServiceCommand,
-    StateCommand, WaitOptions, WatchCommand,
+    AggregateCommand, Client, EventCommand, EventOptions, Format, HandleOptions, KvCommand, Output, QueryCommand, RotateOptions,
+    ServiceCommand, StateCommand, WaitOptions, WatchCommand,
 };
 use crate::output;
 use anyhow::{Context, Result};
@@ -121,6 +122,16 @@ pub(crate) fn handle(options: &HandleOptions, agent: Option<String>, format: For
 /// Runs a `bruit kv` command.
 pub(crate) fn kv(command: &KvCommand, agent: Option<String>, format: Output) -> Result<ExitCode> {
     with_agent(agent, async |agent| kv::run(command, agent, format).await)
+}
+
+/// Runs `bruit keys ls --cluster`.
+pub(crate) fn cluster_keys(agent: Option<String>, format: Output) -> Result<ExitCode> {
+    with_agent(agent, async |agent| keys::list(agent, format).await)
+}
+
+/// Runs `bruit keys rotate`.
+pub(crate) fn rotate(options: &RotateOptions, agent: Option<String>, format: Format) -> Result<ExitCode> {
+    with_agent(agent, async |agent| keys::rotate(options, agent, format).await)
 }
 
 /// Runs `bruit query`.

@@ -37,13 +37,28 @@ pub(crate) fn overwrite(path: &Path, contents: &str) -> Result<()> {
 
 /// Creates a file that must not exist and that only its owner can read. It appears complete or not at all, even after a crash.
 pub(crate) fn create_secret(path: &Path, contents: &[u8]) -> io::Result<()> {
-    let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    // A temporary file has mode 0600, and is removed when it is dropped.
-    let mut file = tempfile::Builder::new().prefix(".bruit-").tempfile_in(directory).map_err(|error| error.kind())?;
+    write_temporary(path, contents)?.persist_noclobber(path)?;
+    // Best effort: a directory can be writable without being readable.
+    _ = std::fs::File::open(directory_of(path)).and_then(|directory| directory.sync_all());
+    Ok(())
+}
+
+/// Checks that [`create_secret`] could write beside `path`, and leaves nothing behind.
+pub(crate) fn probe_secret(path: &Path) -> io::Result<()> {
+    if path.as_os_str().as_encoded_bytes().ends_with(b"/") {
+        return Err(io::ErrorKind::IsADirectory.into());
+    }
+    write_temporary(path, b"probe").map(drop)
+}
+
+/// Writes a file of mode 0600 in the directory of `path`. It is removed when it is dropped.
+fn write_temporary(path: &Path, contents: &[u8]) -> io::Result<tempfile::NamedTempFile> {
+    let mut file = tempfile::Builder::new().prefix(".bruit-").tempfile_in(directory_of(path)).map_err(|error| error.kind())?;
     file.as_file_mut().write_all(contents)?;
     file.as_file().sync_all()?;
-    file.persist_noclobber(path)?;
-    // Best effort: a directory can be writable without being readable.
-    _ = std::fs::File::open(directory).and_then(|directory| directory.sync_all());
-    Ok(())
+    Ok(file)
+}
+
+fn directory_of(path: &Path) -> &Path {
+    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }

@@ -44,8 +44,10 @@ pub fn run() -> ExitCode {
         }
         Command::Config(Config::Show { origin, options }) => config::show(&options, origin, lines),
         Command::Keys(Keys::Generate { out }) => keys::generate(out.as_deref(), lines),
-        Command::Keys(Keys::Ls { file: Some(file) }) => keys::list(&file, lines),
-        Command::Keys(Keys::Ls { file: None }) => client::run(&Client::Keys, cli.agent, cli.output),
+        Command::Keys(Keys::Ls { file: Some(file), .. }) => keys::list(&file, lines),
+        Command::Keys(Keys::Ls { cluster: true, .. }) => client::cluster_keys(cli.agent, cli.output),
+        Command::Keys(Keys::Rotate(options)) => client::rotate(&options, cli.agent, lines),
+        Command::Keys(Keys::Ls { file: None, .. }) => client::run(&Client::Keys, cli.agent, cli.output),
         Command::Handle(options) => client::handle(&options, cli.agent, lines),
         Command::Decode(options) => decode::run(&options, lines),
         Command::Simulation(command) => command.run(lines),

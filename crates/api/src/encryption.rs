@@ -1,5 +1,6 @@
 //! Encryption of the gossip traffic.
 
+use crate::membership::MemberStatus;
 #[cfg(test)]
 use crate::openapi::Operation;
 use serde::{Deserialize, Serialize};
@@ -25,6 +26,119 @@ pub struct Keys {
     pub keys: Vec<String>,
 }
 
+/// The keys that a member has published. They may be a few seconds out of date.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct MemberKeys {
+    /// The member's name.
+    pub node: String,
+    /// Its status.
+    pub status: MemberStatus,
+    /// The ids of its keys. The first key encrypts. Empty if the member is too old, is a library node or does not encrypt.
+    pub keys: Vec<String>,
+    /// The id of the new key, if a rotation is unfinished at this member.
+    pub rotating_to: Option<String>,
+    /// Whether the member stores the keys of a rotation in a data directory.
+    pub stored: bool,
+    /// Whether it also accepts plaintext.
+    pub permissive: bool,
+}
+
+/// A request for the next step of a key rotation.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default, deny_unknown_fields)]
+pub struct NextRotationStep {
+    /// Go on despite obstacles, which may lock those members out.
+    pub force: bool,
+    /// The `epoch` of the previous response. Without it, an unfinished rotation is continued, or else a new one begins.
+    pub epoch: Option<u32>,
+    /// The `key` of the previous response. In a first request, it only permits continuing the rotation to this key.
+    pub key: Option<String>,
+    /// The milliseconds since the first request. A member that has left in that time is an obstacle.
+    pub elapsed_ms: u32,
+}
+
+keywords! {
+    /// What a step of a key rotation did. `decided` only reports the key, before any other is retired.
+    pub enum RotationPhase {
+        Install = "install",
+        Use = "use",
+        Decided = "decided",
+        Retire = "retire",
+        Done = "done",
+        Blocked = "blocked",
+    }
+}
+
+/// The result of a step of a key rotation.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct RotationStep {
+    /// What the step did. Request another unless it is `done` or `blocked`.
+    pub phase: RotationPhase,
+    /// The number of the rotation.
+    pub epoch: Option<u32>,
+    /// The id of the new key, once no concurrent rotation can replace it.
+    pub key: Option<String>,
+    /// Whether the rotation had begun before this step.
+    pub resumes: bool,
+    /// The number of members that take part.
+    pub members: usize,
+    /// The members that stop the rotation, unless it is forced.
+    pub obstacles: Vec<Obstacle>,
+    /// The members that had left before the rotation, and do not get the key.
+    pub left: Vec<String>,
+}
+
+keywords! {
+    /// Why a member stops a key rotation.
+    pub enum ObstacleReason {
+        Dead = "dead",
+        Suspect = "suspect",
+        Left = "left",
+        Unresponsive = "unresponsive",
+        Unsupported = "unsupported",
+        Permissive = "permissive",
+        NotStored = "not-stored",
+        UnknownMembers = "unknown-members",
+    }
+}
+
+/// A member that stops a key rotation.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct Obstacle {
+    /// The member's name.
+    pub node: String,
+    /// The cause.
+    pub reason: ObstacleReason,
+    /// The cause and its remedy, as words that follow the member's name.
+    pub detail: String,
+}
+
+/// A request for the bytes of a key.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct KeyExport {
+    /// The key's id.
+    pub key: String,
+}
+
+/// A key with its bytes.
+#[derive(Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct ExportedKey {
+    /// The key's id.
+    pub key: String,
+    /// The key as 64 hex digits, which is a line of a key file.
+    pub secret: String,
+}
+
 #[cfg(test)]
 pub(crate) fn operations() -> Vec<Operation> {
     vec![
@@ -32,5 +146,21 @@ pub(crate) fn operations() -> Vec<Operation> {
             .scope("read")
             .summary("List the ids of the encryption keys in use.")
             .json::<Keys>("The encryption mode and the key ids. The first key encrypts."),
+        Operation::new("get", "/v1/keys/members")
+            .scope("read")
+            .summary("List the key ids of all members.")
+            .json::<Vec<MemberKeys>>("The members, by name."),
+        Operation::new("post", "/v1/keys/rotation")
+            .scope("admin")
+            .summary("Take the next step of a key rotation.")
+            .body::<NextRotationStep>()
+            .json::<RotationStep>("The step.")
+            .problem(409, "The agent does not require encryption, lacks full membership, or is not rotating to `key`."),
+        Operation::new("post", "/v1/keys/export")
+            .scope("admin")
+            .summary("Return the bytes of a key that came from a rotation.")
+            .body::<KeyExport>()
+            .json::<ExportedKey>("The key.")
+            .problem(404, "The agent has no such key, or has it from its key file."),
     ]
 }

@@ -3,6 +3,7 @@
 use super::log::Log;
 use crate::features::aggregate::StandingQueries;
 use crate::features::dns::DnsServer;
+use crate::features::encryption::AgentKeys;
 use crate::features::network::NetworkState;
 use crate::features::query::PendingQueries;
 use crate::features::ring::Forwarder;
@@ -59,6 +60,7 @@ pub struct Agent {
     /// Whether to skip the handover at shutdown, because the leave request has already completed it or was forced.
     pub(super) skips_handover: AtomicBool,
     pub(super) tags: AgentTags,
+    pub(super) keys: Arc<AgentKeys>,
     pub(super) services: Arc<Registry>,
     /// Held during a reload, and until the reload's thread has finished reading files.
     pub(super) reloading: Arc<tokio::sync::Mutex<()>>,
@@ -72,7 +74,7 @@ impl Agent {
         options: AgentOptions,
         loaded: Loaded,
         log: Log,
-        tags: AgentTags,
+        (tags, keys): (AgentTags, Arc<AgentKeys>),
         services: Arc<Registry>,
         http: Option<SocketAddr>,
     ) -> Agent {
@@ -94,6 +96,7 @@ impl Agent {
             leave_requested_by: OnceLock::new(),
             skips_handover: AtomicBool::new(false),
             tags,
+            keys,
             services,
             reloading: Arc::default(),
             http,

@@ -1,4 +1,4 @@
-//! A small JSON file in the data directory, which is replaced atomically.
+//! Small files in the data directory, mostly JSON, which are replaced atomically.
 
 use rustix::fs::{Mode, OFlags, openat, renameat};
 use serde::Serialize;
@@ -12,7 +12,7 @@ use tokio::sync::Mutex;
 use tokio::time::timeout;
 
 /// A disk that takes longer to save the file counts as failing.
-const SAVE_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const SAVE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Reads a file, which blocks. A missing file has the default value.
 pub(crate) fn read<T: DeserializeOwned + Default>(path: &Path) -> io::Result<T> {
@@ -41,8 +41,7 @@ impl<T: Serialize + PartialEq + Send + 'static> DataFile<T> {
             }
             tokio::task::spawn_blocking(move || writer.write(value)).await.map_err(io::Error::other)?
         };
-        let late = |_| Err(io::Error::new(ErrorKind::TimedOut, format!("the disk did not answer within {SAVE_TIMEOUT:?}")));
-        timeout(SAVE_TIMEOUT, write).await.unwrap_or_else(late)
+        with_timeout(write).await
     }
 }
 
@@ -57,18 +56,30 @@ struct Writer<T> {
 impl<T: Serialize> Writer<T> {
     /// Replaces the file, which blocks.
     fn write(&mut self, value: T) -> io::Result<()> {
-        let dir = self.dir.as_ref().map_err(|error| io::Error::new(error.kind(), error.to_string()))?;
-        let (new, flags) = (format!("{}.new", self.name), OFlags::WRONLY | OFlags::CREATE | OFlags::TRUNC | OFlags::CLOEXEC);
-        let mut file = File::from(openat(dir, &new, flags, Mode::RUSR | Mode::WUSR)?);
-        file.write_all(&serde_json::to_vec_pretty(&value)?)?;
-        file.sync_all()?;
         self.saved = None;
-        renameat(dir, &new, dir, self.name)?;
-        match dir.sync_all() {
-            // Not every file system can synchronise a directory.
-            Err(error) if !matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::Unsupported) => return Err(error),
-            _ => self.saved = Some(value),
-        }
+        replace(&self.dir, self.name, &serde_json::to_vec_pretty(&value)?)?;
+        self.saved = Some(value);
         Ok(())
     }
+}
+
+/// Replaces the file `name` in `dir` with one of mode 0600, and syncs both. This blocks.
+pub(crate) fn replace(dir: &io::Result<File>, name: &str, contents: &[u8]) -> io::Result<()> {
+    let dir = dir.as_ref().map_err(|error| io::Error::new(error.kind(), error.to_string()))?;
+    let (new, flags) = (format!("{name}.new"), OFlags::WRONLY | OFlags::CREATE | OFlags::TRUNC | OFlags::CLOEXEC);
+    let mut file = File::from(openat(dir, &new, flags, Mode::RUSR | Mode::WUSR)?);
+    file.write_all(contents)?;
+    file.sync_all()?;
+    renameat(dir, &new, dir, name)?;
+    match dir.sync_all() {
+        // Not every file system can synchronise a directory.
+        Err(error) if !matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::Unsupported) => Err(error),
+        _ => Ok(()),
+    }
+}
+
+/// Waits for a write, for at most [`SAVE_TIMEOUT`].
+pub(crate) async fn with_timeout(write: impl Future<Output = io::Result<()>>) -> io::Result<()> {
+    let late = |_| Err(io::Error::new(ErrorKind::TimedOut, format!("the disk did not answer within {SAVE_TIMEOUT:?}")));
+    timeout(SAVE_TIMEOUT, write).await.unwrap_or_else(late)
 }

@@ -29,7 +29,7 @@ use anyhow::{Context, Result, anyhow};
 use bruit::{CallError, Node, StartError, Starting};
 use bruit_http::{ConnectionLimit, Listener, SHUTDOWN_GRACE_PERIOD, Server, connections};
 use features::dns::DnsServer;
-use features::{FEATURES, service, tags};
+use features::{FEATURES, encryption, service, tags};
 use futures_util::future::join_all;
 use monitoring::Monitoring;
 use sd_notify::NotifyState;
@@ -79,13 +79,13 @@ pub fn run(options: AgentOptions, colours: bool) -> Result<ExitCode> {
     let log = log::Log::start(&loaded.settings, colours).context("cannot start the logger")?;
     let log_guard = log.flush_guard();
     reload::log_faults(&loaded.warnings);
-    let tags = match tags::Restored::read(&loaded.settings) {
-        Ok(tags) => tags,
+    let restored = match Restored::read(&loaded.settings) {
+        Ok(restored) => restored,
         Err(message) => return Ok(log_guard.fatal(&anyhow!(message), BAD_CONFIG.into())),
     };
     // A single thread is enough for a few gossip packets per second, and each extra thread costs a stack and a heap arena.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let done = run_on(&runtime, options, loaded, log, tags);
+    let done = run_on(&runtime, options, loaded, log, restored);
     // Do not wait for DNS lookups that are still in progress.
     runtime.shutdown_background();
     supervisor::finish();
@@ -100,6 +100,23 @@ pub fn run(options: AgentOptions, colours: bool) -> Result<ExitCode> {
     }))
 }
 
+/// What commands have changed and saved in the data directory. It overrides the settings.
+struct Restored {
+    tags: tags::Restored,
+    keys: encryption::Restored,
+}
+
+impl Restored {
+    fn read(settings: &Settings) -> Result<Restored, String> {
+        Ok(Restored { tags: tags::Restored::read(settings)?, keys: encryption::Restored::read(settings)? })
+    }
+
+    /// Returns the settings with which the node starts.
+    fn apply(&self, settings: &Settings) -> Settings {
+        Settings { tags: self.tags.tags.clone(), keys: self.keys.ring(settings), ..settings.clone() }
+    }
+}
+
 /// The agent's listeners. They are bound before the node starts, so a failure is known before other members see it.
 struct Listening {
     socket: PathBuf,
@@ -112,12 +129,11 @@ struct Listening {
     routes: watch::Sender<Option<axum::Router>>,
 }
 
-fn run_on(runtime: &Runtime, options: AgentOptions, loaded: Loaded, log: log::Log, tags: tags::Restored) -> Result<ExitCode> {
+fn run_on(runtime: &Runtime, options: AgentOptions, loaded: Loaded, log: log::Log, restored: Restored) -> Result<ExitCode> {
     // Install the handlers first, so that a signal that arrives during startup is handled afterwards.
     let signals = runtime.block_on(async { signals::Signals::new() }).context("cannot listen for signals")?;
-    let (node, mut listening, services) =
-        runtime.block_on(open(Settings { tags: tags.tags.clone(), ..loaded.settings.clone() }))?;
-    let (node, restored) = (startup::load(runtime, node), (tags, services));
+    let (node, mut listening, services) = runtime.block_on(open(restored.apply(&loaded.settings)))?;
+    let (node, restored) = (startup::load(runtime, node), (restored, services));
     runtime.block_on(async {
         let outcome = async { serve(node?.start().await?, &mut listening, signals, options, loaded, log, restored).await }.await;
         drop(listening.routes);
@@ -158,16 +174,17 @@ async fn serve(
     options: AgentOptions,
     loaded: Loaded,
     log: log::Log,
-    (tags, services): (tags::Restored, service::Restored),
+    (restored, services): (Restored, service::Restored),
 ) -> Result<ExitCode> {
     // Subscribe before the first `await`, at which the node starts delivering events.
     let events = bruit_observer::Observer::source(&node);
     for feature in FEATURES {
         (feature.prepare)(&node).await?;
     }
-    let tags = tags::AgentTags::new(node.clone(), &loaded.settings, tags).await;
+    let tags = tags::AgentTags::new(node.clone(), &loaded.settings, restored.tags).await;
+    let keys = encryption::AgentKeys::start(node.clone(), &loaded.settings, restored.keys).await?;
     let services = service::Registry::start(&node, loaded.settings.data_dir.as_deref(), services).await;
-    let agent = Arc::new(Agent::new(node, options, loaded, log, tags, services, listening.http));
+    let agent = Arc::new(Agent::new(node, options, loaded, log, (tags, keys), services, listening.http));
     listening.routes.send_replace(Some(api::router(Arc::clone(&agent))));
     listening.monitoring.iter().for_each(|monitoring| monitoring.attach(&agent));
     listening.dns.iter().for_each(|dns| dns.attach(&agent));

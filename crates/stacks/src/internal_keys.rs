@@ -10,6 +10,9 @@ use crate::service::encoding::is_instance;
 use crate::sharing::{self, CLAIMS, RingStatus};
 use bruit_state::Key;
 
+/// The key under which an agent publishes the ids of its encryption keys.
+const ENCRYPTION_KEYS: &str = "bruit.keys";
+
 /// Returns whether a shared key is the claim of a ring owner, whose name is a node id.
 fn is_claim(key: &Key) -> bool {
     &*key.namespace == CLAIMS && key.name.len() == 16 && key.name.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
@@ -21,6 +24,7 @@ fn is_announcement(key: &Key, value: &str) -> bool {
         _ if key.is_shared() => is_claim(key),
         KV_KEY | AGGREGATE_KEY => value == "1",
         REVISION_KEY => value.parse::<u8>().is_ok(),
+        ENCRYPTION_KEYS => value.starts_with("keys="),
         sharing::KEY => value.split(' ').next().is_some_and(|status| status.parse::<RingStatus>().is_ok()),
         name => is_instance(name, value),
     }

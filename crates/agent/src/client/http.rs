@@ -124,7 +124,7 @@ impl Socket {
     }
 
     /// Checks liveness first: a stalled agent would otherwise apply a request later, after the command has reported failure.
-    async fn into_checked_connection(self) -> Result<Connection, Failure> {
+    pub(super) async fn into_checked_connection(self) -> Result<Connection, Failure> {
         let endpoint = self.endpoint.clone();
         let mut connection = self.into_connection().await?;
         with_timeout(LIVENESS_TIMEOUT, &endpoint, "the request was not sent", connection.check_liveness()).await?;

@@ -14,7 +14,7 @@ use super::http::decode;
 use crate::cli::{Client, EventCommand};
 pub(super) use aggregate::line as aggregate_line;
 use bruit_api::activity::{Activity, ActivityKind as Kind};
-use bruit_api::encryption::Keys;
+use bruit_api::encryption::{Keys, MemberKeys};
 use bruit_api::failure_detection::{Pong, Reachability, RoundTrips};
 use bruit_api::health::Health;
 use bruit_api::history::HistoryEntry;
@@ -192,6 +192,27 @@ fn history(entries: &[HistoryEntry]) {
 fn keys(Keys { encrypt, keys }: &Keys) {
     println!("encrypt = {encrypt}");
     crate::keys::print(keys.iter().map(String::as_str));
+}
+
+pub(super) fn member_keys(members: &[MemberKeys]) {
+    let row = |member: &MemberKeys| {
+        let notes = [
+            member.keys.is_empty().then(|| "too old, a library node, or not encrypting".into()),
+            member.rotating_to.as_ref().map(|key| format!("rotating to {key}")),
+            (!member.keys.is_empty() && !member.stored).then(|| "unable to persist".into()),
+            member.permissive.then(|| "accepts plaintext".into()),
+        ];
+        let notes: Vec<String> = notes.into_iter().flatten().collect();
+        let others = member.keys.get(1..).filter(|others| !others.is_empty()).map(|others| others.join(","));
+        [
+            sanitize(&member.node),
+            sanitize(member.status.as_str()),
+            plain(&member.keys.first()),
+            plain(&others),
+            sanitize(&notes.join("; ")),
+        ]
+    };
+    table(["NAME", "STATUS", "ENCRYPTS", "ALSO ACCEPTS", "NOTES"].map(str::to_owned), members.iter().map(row));
 }
 
 fn reachability(Reachability { asked, answered, silent, rtt_us }: &Reachability) {

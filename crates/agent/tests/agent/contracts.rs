@@ -64,14 +64,15 @@ const EXAMPLES: &[(&str, &str)] = &[
 ];
 /// Commands that run until they are interrupted.
 const ENDLESS: &[&str] = &["handle", "monitor", "state watch", "agg watch", "kv watch", "demo", "lab serve"];
-/// Commands whose output is not checked here. An agent and a watch print nothing, `kv merge` needs two databases, `leave`
-/// comes last, and the others take seconds even at their smallest.
+/// Commands whose output is not checked here. An agent and a watch print nothing, `kv merge` needs two databases,
+/// `keys rotate` needs encryption, `leave` comes last, and the others take seconds even at their smallest.
 const NOT_RUN: &[&str] = &[
     "agent",
     "watch members",
     "watch kv",
     "watch ring",
     "kv merge",
+    "keys rotate",
     "leave",
     "bench agent",
     "bench aggregate",
@@ -79,6 +80,7 @@ const NOT_RUN: &[&str] = &[
     "bench query",
     "bench requests",
     "bench ring",
+    "bench rotate",
     "bench serf",
     "lab article",
 ];
@@ -259,6 +261,8 @@ fn every_unusable_file_exits_78() {
 #[test]
 fn a_failed_write_of_a_file_does_not_block_a_retry() {
     let fixture = Fixture::new();
+    let options = ["--key-file", &fixture.machine.path("cluster.key"), "--data-dir", &fixture.machine.path("data")];
+    let _agent = fixture.machine.start("a", &options);
     let writes = |line: &String| line.starts_with("man") || ["--out ", "--to ", "--svg "].iter().any(|flag| line.contains(flag));
     let lines: Vec<String> = COMMANDS.iter().flat_map(|leaf| leaf.with_path("new.csv")).filter(writes).collect();
     assert!(lines.len() >= 5, "{lines:#?}");

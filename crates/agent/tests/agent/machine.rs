@@ -167,7 +167,7 @@ pub(crate) fn assert_exit(out: &Output, code: i32) {
 /// Returns the values of a node in `state ls`, without the keys by which it advertises its protocols.
 pub(crate) fn user_values(node: &Value) -> Vec<&Value> {
     let values = node["values"].as_array().into_iter().flatten();
-    values.filter(|value| ["aggregate", "bruit.wire", "kv"].iter().all(|key| value["key"] != *key)).collect()
+    values.filter(|value| ["aggregate", "bruit.keys", "bruit.wire", "kv"].iter().all(|key| value["key"] != *key)).collect()
 }
 
 /// Returns the number of alive members in the output of `bruit members`.

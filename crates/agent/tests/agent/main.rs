@@ -48,6 +48,7 @@ mod query;
 mod reload;
 mod restart;
 mod ring;
+mod rotation;
 mod rtt;
 mod schema;
 mod services;

@@ -41,6 +41,8 @@ use tokio::sync::{mpsc, oneshot};
 
 /// The unicast port for the application's messages.
 pub(crate) const APPLICATION_PORT: u8 = 0;
+/// The unicast port for the agent's key rotation.
+const ROTATION_PORT: u8 = 3;
 /// The capacity of an inbox. 256 messages of the maximum size take 8 MiB.
 const INBOX_CAPACITY: usize = 256;
 
@@ -199,6 +201,22 @@ impl Node {
         self.inboxes().open(APPLICATION_PORT)
     }
 
+    /// Opens the inbox for the messages of a key rotation. The caller must drop it before the node accepts plaintext.
+    ///
+    /// This serves the agent, and is not part of the stable API.
+    #[doc(hidden)]
+    pub fn rotation_inbox(&self) -> Inbox {
+        self.inboxes().open(ROTATION_PORT)
+    }
+
+    /// Sends a message of a key rotation on an encrypted stream. It is refused unless this node requires encryption.
+    ///
+    /// This serves the agent, and is not part of the stable API.
+    #[doc(hidden)]
+    pub async fn send_rotation(&self, member: PeerId, payload: &[u8]) -> Result<(), CallError> {
+        self.send(member, ROTATION_PORT, payload).await
+    }
+
     fn inboxes(&self) -> &Arc<Inboxes> {
         self.extension().expect("each node has inboxes")
     }
@@ -211,7 +229,13 @@ impl Node {
         }
         let slot = inboxes.slots.acquire(to).await;
         let (report, outcome) = oneshot::channel();
-        self.handle().command(move |full, cx| inboxes.submit(full, cx, (to, message), report, Some(slot))).await??;
+        let submit = move |node: &mut bruit_node::Node<Full>, now| {
+            if port == ROTATION_PORT && !node.requires_encryption() {
+                return Err(Undelivered::Refused);
+            }
+            node.command(now, |full, cx| inboxes.submit(full, cx, (to, message), report, Some(slot)))
+        };
+        self.handle().call(submit).await??;
         Ok(outcome.await.map_err(|_| Stopped)??)
     }
 }

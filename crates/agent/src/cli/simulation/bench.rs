@@ -21,6 +21,10 @@ pub(crate) enum Bench {
     /// Runs both in turns on loopback, encrypted and persistent, with the same handler script on every agent. Needs Linux.
     /// Without `serf` on the PATH, only bruit is measured.
     Query(QueryBenchOptions),
+    /// Measure a key rotation in a cluster of agents that deliver events.
+    ///
+    /// Runs real processes on loopback. Exits 1 if an event is lost, a member is suspected or an old key remains.
+    Rotate(RotateBenchOptions),
     /// Measure the traffic and latency of simulated agents, with all their protocols.
     Stack(StackOptions),
     /// Simulate a cold start, a rolling restart and a mass failure of many agents.
@@ -82,6 +86,19 @@ pub(crate) struct SerfOptions {
     /// Set by the command itself, when it has restarted in a private network namespace.
     #[arg(long, hide = true)]
     pub(crate) isolated: bool,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct RotateBenchOptions {
+    /// The number of agents.
+    #[arg(long, default_value_t = 12, value_parser = clap::value_parser!(u16).range(1..=500))]
+    pub(crate) agents: u16,
+    /// The number of events per second, which the agents send in turns.
+    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=1_000))]
+    pub(crate) rate: u32,
+    /// The timing profile of the agents.
+    #[arg(long, default_value = "lan", value_parser = ["local", "lan", "wan"])]
+    pub(crate) profile: String,
 }
 
 #[derive(Args, Debug)]

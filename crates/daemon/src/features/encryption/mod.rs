@@ -1,25 +1,29 @@
-//! Encryption of the gossip traffic: the key ring and the mode.
+//! Encryption of the gossip traffic: the key ring, the mode, and key rotation. `bruit_rotation` makes a rotation's decisions.
+
+mod member;
+mod messenger;
+mod rotate;
+mod routes;
+mod store;
+mod survey;
 
 use super::Feature;
 use crate::agent::Agent;
-use crate::settings::{ENCRYPT_MODES, Settings, word};
-use axum::extract::State;
-use axum::{Json, routing};
+use crate::settings::Settings;
 use bruit::{Builder, CallError};
-use bruit_api::encryption::Keys;
-use bruit_http::{JsonResult, Routes};
-use std::sync::Arc;
+
+pub(crate) use member::AgentKeys;
+pub(crate) use store::Restored;
+
+const LOG: &str = "bruit::agent::keys";
 
 pub(super) const FEATURE: Feature = Feature {
-    routes,
+    routes: routes::routes,
+    full_membership_paths: &[("/v1/keys/members", "listing the members' keys"), ("/v1/keys/rotation", "key rotation")],
     configure: |node, settings, _| configure(node, settings),
     reload: |agent, new, changed| Box::pin(reload(agent, new, changed)),
     ..Feature::EMPTY
 };
-
-fn routes() -> Routes<Arc<Agent>> {
-    vec![("GET", "/v1/keys", routing::get(keys))]
-}
 
 fn configure(mut node: Builder, settings: &Settings) -> Builder {
     // Without an explicit mode, the node decides from the address it actually binds: a host name may resolve differently by then.
@@ -34,13 +38,7 @@ fn configure(mut node: Builder, settings: &Settings) -> Builder {
 
 async fn reload(agent: &Agent, new: &Settings, changed: &[&str]) -> Result<(), CallError> {
     if changed.iter().any(|name| ["key_file", "encrypt"].contains(name)) {
-        agent.node.set_encryption(new.encrypt_mode(), new.keys.clone()).await?;
+        agent.keys.reconfigure(new).await?;
     }
     Ok(())
-}
-
-/// Returns the encryption mode and the ids of the encryption keys, primary key first.
-async fn keys(State(agent): State<Arc<Agent>>) -> JsonResult<Keys> {
-    let keys = agent.node.key_ids().await?.iter().map(ToString::to_string).collect();
-    Ok(Json(Keys { encrypt: word(&ENCRYPT_MODES, &agent.settings().encrypt_mode()).into(), keys }))
 }

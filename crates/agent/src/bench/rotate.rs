@@ -1,0 +1,174 @@
+//! `bruit bench rotate`: rotates the key of a cluster of agent processes while it delivers events.
+
+use super::bound::Bound;
+use super::child::{Child, Workspace, free_address, interruptible};
+use super::client::ApiClient;
+use crate::cli::{Format, RotateBenchOptions};
+use crate::output;
+use anyhow::{Context, Result, ensure};
+use serde::Serialize;
+use serde_json::{Value, json};
+use std::process::{ExitCode, Stdio};
+use std::time::Duration;
+use tokio::time::{Instant, interval, sleep};
+
+/// The time limit for the cluster to form, for the rotation, and for the last events to arrive.
+const TIMEOUT: Duration = Duration::from_secs(90);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// How long events are sent before and after the rotation. It is a probe period, so that every agent probes under the new key.
+const MARGIN: Duration = Duration::from_secs(1);
+const DELIVERED: &str = "bruit_events_total{kind=\"delivered\"}";
+const SUSPICIONS: &str = "bruit_suspicions_begun_total";
+
+#[derive(Serialize)]
+struct Figures {
+    agents: u16,
+    /// The time from the start of `bruit keys rotate` until its exit.
+    rotation_ms: f64,
+    events_sent: u64,
+    /// The deliveries that are missing, over all agents.
+    events_lost: u64,
+    /// The suspicions that began after the cluster had formed, over all agents.
+    suspicions: u64,
+    /// The agents that do not end up with the new key alone.
+    agents_with_other_keys: usize,
+}
+
+pub(super) fn rotate(options: &RotateBenchOptions, format: Format) -> Result<ExitCode> {
+    let figures = interruptible(measure(options))?;
+    let bounds = [
+        Bound::new("events lost", Some(figures.events_lost as f64), 0.0),
+        Bound::new("suspicions", Some(figures.suspicions as f64), 0.0),
+        Bound::new("agents with other keys", Some(figures.agents_with_other_keys as f64), 0.0),
+    ];
+    match format {
+        Format::Json => output::json(&figures),
+        Format::Text => {
+            let Figures { agents, rotation_ms, events_sent, .. } = figures;
+            println!(
+                "{agents} agents rotated their key in {rotation_ms:.0} ms; {events_sent} events at {} a second",
+                options.rate
+            );
+            bounds.iter().for_each(Bound::print);
+        }
+    }
+    Ok(output::exit_code(bounds.iter().all(|bound| bound.kept)))
+}
+
+async fn measure(options: &RotateBenchOptions) -> Result<Figures> {
+    let workspace = Workspace::new()?;
+    let names: Vec<String> = (0..options.agents).map(|index| format!("node-{index:03}")).collect();
+    let _agents = start(&workspace, &names, &options.profile).await?;
+    let cluster = Cluster { workspace: &workspace, names: &names };
+    let (delivered, suspicions) = (cluster.total(DELIVERED).await?, cluster.total(SUSPICIONS).await?);
+
+    let mut events_sent = 0;
+    let (stop, stopped) = tokio::sync::watch::channel(false);
+    let rotation = async {
+        sleep(MARGIN).await;
+        let elapsed = cluster.rotate().await?;
+        sleep(MARGIN).await;
+        stop.send_replace(true);
+        Ok(elapsed)
+    };
+    let load = async {
+        let mut ticks = interval(Duration::from_secs(1) / options.rate);
+        while !*stopped.borrow() {
+            ticks.tick().await;
+            cluster
+                .api(&names[events_sent as usize % names.len()])
+                .await?
+                .post("/v1/events", &json!({ "name": "bench" }))
+                .await?;
+            events_sent += 1;
+        }
+        anyhow::Ok(())
+    };
+    let (elapsed, ()) = tokio::try_join!(rotation, load)?;
+
+    let (expected, start) = (delivered + events_sent * u64::from(options.agents), Instant::now());
+    while cluster.total(DELIVERED).await? < expected && start.elapsed() < TIMEOUT {
+        sleep(POLL_INTERVAL).await;
+    }
+    Ok(Figures {
+        agents: options.agents,
+        rotation_ms: elapsed.as_secs_f64() * 1e3,
+        events_sent,
+        events_lost: expected.saturating_sub(cluster.total(DELIVERED).await?),
+        suspicions: cluster.total(SUSPICIONS).await? - suspicions,
+        agents_with_other_keys: cluster.count_with_other_keys().await?,
+    })
+}
+
+/// Starts the agents, and waits until each is ready and has the key ids of all.
+async fn start(workspace: &Workspace, names: &[String], profile: &str) -> Result<Vec<Child>> {
+    let (cluster, mut agents, mut seed) = (Cluster { workspace, names }, Vec::new(), None);
+    for name in names {
+        let bind = free_address()?;
+        let mut command = workspace.production_agent(name, bind, seed)?;
+        agents.push(Child::start(command.args(["--profile", profile]).stdout(Stdio::null()).stderr(Stdio::null()))?);
+        seed.get_or_insert(bind);
+    }
+    let start = Instant::now();
+    for name in names {
+        while !cluster.is_formed_at(name).await.unwrap_or(false) {
+            ensure!(start.elapsed() < TIMEOUT, "the agents did not form a cluster within {TIMEOUT:?}");
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+    Ok(agents)
+}
+
+struct Cluster<'a> {
+    workspace: &'a Workspace,
+    names: &'a [String],
+}
+
+impl Cluster<'_> {
+    async fn api(&self, name: &str) -> Result<ApiClient> {
+        ApiClient::connect(&self.workspace.socket(name)).await
+    }
+
+    async fn is_formed_at(&self, name: &str) -> Result<bool> {
+        let mut api = self.api(name).await?;
+        api.get("/readyz").await?;
+        let members: Vec<Value> = serde_json::from_slice(&api.get("/v1/keys/members").await?)?;
+        Ok(members.iter().filter(|member| member["status"] == "alive" && member["stored"] == true).count() == self.names.len())
+    }
+
+    /// Returns the sum of a counter over all agents.
+    async fn total(&self, metric: &str) -> Result<u64> {
+        let mut total = 0;
+        for name in self.names {
+            let page = self.api(name).await?.get("/metrics").await?;
+            let value =
+                std::str::from_utf8(&page)?.lines().find_map(|line| line.strip_prefix(metric)?.trim().parse::<u64>().ok());
+            total += value.with_context(|| format!("{name} has no metric {metric}"))?;
+        }
+        Ok(total)
+    }
+
+    /// Runs `bruit keys rotate`, and returns how long it took.
+    async fn rotate(&self) -> Result<Duration> {
+        let mut command = self.workspace.command(&std::env::current_exe()?);
+        command.args(["keys", "rotate", "--out", "new.key"]).env("BRUIT_AGENT", self.workspace.socket(&self.names[0]));
+        let (start, mut child) = (Instant::now(), Child::start(command.stdout(Stdio::null()))?);
+        loop {
+            if let Some(status) = child.exit_status() {
+                ensure!(status.success(), "`bruit keys rotate` ended with {status}");
+                return Ok(start.elapsed());
+            }
+            ensure!(start.elapsed() < TIMEOUT, "the rotation did not end within {TIMEOUT:?}");
+            sleep(POLL_INTERVAL / 10).await;
+        }
+    }
+
+    async fn count_with_other_keys(&self) -> Result<usize> {
+        let (new, mut count) = (bruit::read_keys(self.workspace.path().join("new.key"))?.primary_id().to_string(), 0);
+        for name in self.names {
+            let used: Value = serde_json::from_slice(&self.api(name).await?.get("/v1/keys").await?)?;
+            count += usize::from(used["keys"] != json!([new]));
+        }
+        Ok(count)
+    }
+}

@@ -1,0 +1,276 @@
+//! `bruit keys rotate` and `bruit keys ls --cluster`. `bench.rs` has a rotation under load.
+
+use crate::http::post;
+use crate::machine::{Agent, Machine, assert_exit, text};
+use crate::{share, wait};
+use serde_json::{Value, json};
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::process::Output;
+
+/// Encrypted agents with data directories. Their profile makes false suspicions, which stop a rotation, unlikely.
+struct Cluster {
+    machine: Machine,
+    key_file: String,
+    addresses: Vec<String>,
+}
+
+impl Cluster {
+    fn new() -> Cluster {
+        let machine = Machine::new();
+        Cluster { key_file: machine.key("cluster.key"), machine, addresses: (0..5).map(|_| share::address()).collect() }
+    }
+
+    /// Starts or restarts one of the agents `a` to `e`, without a data directory unless `args` has one.
+    fn start_with(&self, name: &str, args: &[&str]) -> Agent {
+        let bind = &self.addresses[usize::from(name.as_bytes()[0] - b'a')];
+        let common = ["--profile", "wan", "--join", &self.addresses[0], "--key-file", &self.key_file];
+        self.machine.start_at(name, bind, &[&common, args].concat()).0
+    }
+
+    fn start(&self, name: &str) -> Agent {
+        self.start_with(name, &["--data-dir", &self.machine.path(name), "--log", "trace"])
+    }
+
+    /// Waits until each of these agents is synced, and has the key ids of `count` live members.
+    fn await_members(&self, names: &[&str], count: usize) {
+        let is_known = |member: &&Value| member["status"] == "alive" && member["keys"] != json!([]);
+        for name in names {
+            let known = |all: &Value| all.as_array().unwrap().iter().filter(is_known).count() == count;
+            self.machine.until(&["keys", "ls", "--cluster", "--agent", name], known);
+            wait::until("the agent is synced", || self.machine.health(&["--agent", name])["synced"] == true);
+        }
+    }
+
+    /// Runs a rotation until no obstacle remains that only a busy machine causes, apart from those of the member `down`.
+    fn rotate_despite(&self, down: &str, args: &[&str]) -> (Output, Value) {
+        let deadline = wait::Deadline::new();
+        loop {
+            let out = self.machine.bruit(&[&["keys", "rotate", "-o", "json"], args].concat());
+            let report: Value = serde_json::from_slice(&out.stdout).unwrap_or_default();
+            let is_spurious =
+                |it: &Value| it["node"] != down && ["suspect", "unresponsive"].iter().any(|why| it["reason"] == *why);
+            if out.status.success() || !report["obstacles"].as_array().into_iter().flatten().any(is_spurious) {
+                return (out, report);
+            }
+            deadline.pause(&report);
+        }
+    }
+
+    /// Completes a rotation and returns its report.
+    #[track_caller]
+    fn rotate(&self, args: &[&str]) -> Value {
+        let (out, report) = self.rotate_despite("", args);
+        assert_exit(&out, 0);
+        report
+    }
+
+    /// Takes steps at `a` until one has this phase, as a command does that is then killed.
+    fn interrupt_after(&self, phase: &str) {
+        let mut next = json!({});
+        wait::until(phase, || {
+            let step: Value =
+                serde_json::from_str(&post(&self.machine, "POST", "/v1/keys/rotation", &next.to_string()).1).unwrap();
+            next = json!({ "epoch": step["epoch"], "key": step["key"] });
+            step["phase"] == phase
+        });
+    }
+
+    fn keys(&self, name: &str) -> Value {
+        self.machine.json(&["keys", "ls", "--agent", name])["keys"].take()
+    }
+
+    fn keys_in(&self, file: &str) -> Value {
+        self.machine.json(&["keys", "ls", file])["keys"].take()
+    }
+}
+
+fn secret(path: &str) -> String {
+    fs::read_to_string(path).unwrap().lines().find(|line| !line.starts_with('#')).unwrap().to_owned()
+}
+
+/// Returns the obstacles of a report as `node reason`, in order.
+fn obstacles(report: &Value) -> Vec<String> {
+    let line = |it: &Value| format!("{} {}", it["node"].as_str().unwrap(), it["reason"].as_str().unwrap());
+    let mut lines: Vec<String> = report["obstacles"].as_array().unwrap().iter().map(line).collect();
+    lines.sort();
+    lines
+}
+
+#[test]
+fn a_rotated_key_survives_restarts_and_can_be_replaced_by_files() {
+    let cluster = Cluster::new();
+    let (machine, out, old) = (&cluster.machine, cluster.machine.path("new.key"), secret(&cluster.key_file));
+    let (a, b) = (cluster.start("a"), cluster.start("b"));
+    cluster.await_members(&["a", "b"], 2);
+    let report = cluster.rotate(&["--agent", "a", "--out", &out]);
+    let (new, stored) = (json!([report["key"]]), machine.path("b/keyring"));
+    assert_eq!(
+        [cluster.keys("a"), cluster.keys("b"), cluster.keys_in(&out), cluster.keys_in(&stored)],
+        [&new; 4].map(Value::clone)
+    );
+    assert!([&out, &stored].iter().all(|file| fs::metadata(file).unwrap().permissions().mode() & 0o777 == 0o600));
+    machine.until(&["keys", "ls", "--cluster", "--agent", "a"], |all| all[1]["keys"] == new && all[1]["rotating_to"].is_null());
+    assert_exit(&machine.bruit(&["state", "rm", "bruit.keys", "--agent", "a"]), 7);
+
+    let (rotated, again) = (secret(&out), cluster.rotate_despite("", &["--agent", "a", "--out", &out]).0);
+    assert_exit(&again, 1);
+    assert_eq!((secret(&out), cluster.keys("a")), (rotated.clone(), new.clone()), "an existing file starts no rotation");
+
+    drop(b);
+    let b = cluster.start("b");
+    machine.json(&["reload", "--agent", "a"]);
+    assert_eq!((cluster.keys("a"), cluster.keys("b")), (new.clone(), new));
+
+    let fresh_file = machine.key("fresh.key");
+    let (fresh, fresh_id) = (secret(&fresh_file), cluster.keys_in(&fresh_file)[0].take());
+    for (file, expected) in [
+        (format!("{old}\n{fresh}"), json!([report["key"], fresh_id])),
+        (format!("{fresh}\n{old}"), json!([fresh_id, report["key"]])),
+        (fresh.clone(), json!([fresh_id])),
+        (old.clone(), json!([fresh_id])),
+    ] {
+        fs::write(&cluster.key_file, file).unwrap();
+        for name in ["a", "b"] {
+            machine.json(&["reload", "--agent", name]);
+            assert_eq!(cluster.keys(name), expected);
+        }
+    }
+    assert_eq!(post(machine, "POST", "/v1/keys/export", &json!({ "key": fresh_id }).to_string()).0, 404);
+
+    for agent in [a, b] {
+        agent.signal("-KILL");
+        let log = agent.wait().1;
+        assert!(
+            log.contains("the key file lists a retired key") && [&old, &rotated, &fresh].iter().all(|key| !log.contains(*key))
+        );
+    }
+    fs::write(&stored, fs::read_to_string(&stored).unwrap().replace("epoch=1", "epoch=2")).unwrap();
+    let damaged = machine.bruit(&["agent", "--bind", "127.0.0.1:0", "--key-file", &out, "--data-dir", &machine.path("b")]);
+    assert_exit(&damaged, 78);
+    assert!(text(&damaged.stderr).contains("keyring: its checksum does not match"), "{damaged:?}");
+}
+
+#[test]
+fn an_interrupted_rotation_is_resumed_elsewhere_and_includes_a_new_member() {
+    let cluster = Cluster::new();
+    let (_a, b) = (cluster.start("a"), cluster.start("b"));
+    cluster.await_members(&["a", "b"], 2);
+    cluster.interrupt_after("install");
+    let (new, out) = (cluster.keys("a")[1].take(), cluster.machine.path("new.key"));
+    let _c = cluster.start("c");
+    cluster.await_members(&["a", "b", "c"], 3);
+    cluster.interrupt_after("decided");
+
+    drop(b);
+    let (stopped, report) = cluster.rotate_despite("b", &["--agent", "c", "--out", &out]);
+    assert_exit(&stopped, 5);
+    assert!(matches!(&obstacles(&report)[..], [only] if only.starts_with("b ")), "{report}");
+    assert_eq!(cluster.keys_in(&out), json!([new]), "the key is saved while the old one is still accepted");
+    assert!(["a", "c"].iter().all(|name| cluster.keys(name).as_array().unwrap().len() == 2));
+
+    let _b = cluster.start("b");
+    cluster.await_members(&["a", "b", "c"], 3);
+    let report = cluster.rotate(&["--agent", "b", "--out", &out]);
+    assert_eq!((&report["key"], &report["resumed"], &report["members"]), (&new, &json!(true), &json!(3)));
+    assert!(["a", "b", "c"].iter().all(|name| cluster.keys(name) == json!([new])));
+}
+
+#[test]
+fn concurrent_rotations_converge() {
+    let (cluster, names) = (Cluster::new(), ["a", "b", "c"]);
+    let _agents = names.map(|name| cluster.start(name));
+    cluster.await_members(&names, 3);
+    let rotate = |name: &str| {
+        let out = cluster.machine.path(&format!("{name}.key"));
+        let report = cluster.rotate(&["--agent", name, "--out", &out]);
+        assert_eq!(cluster.keys_in(&out), json!([report["key"]]));
+        json!([report["key"]])
+    };
+    let rotate = &rotate;
+    let saved = std::thread::scope(|scope| names.map(|name| scope.spawn(move || rotate(name))).map(|run| run.join().unwrap()));
+    // A command that starts late begins the next rotation.
+    let used = cluster.keys("a");
+    assert!(saved.contains(&used) && names.iter().all(|name| cluster.keys(name) == used), "{saved:?}, {used}");
+}
+
+#[test]
+fn members_that_cannot_take_part_are_named_and_force_goes_on() {
+    let cluster = Cluster::new();
+    let _a = cluster.start("a");
+    let _volatile = cluster.start_with("b", &[]);
+    let _permissive = cluster.start_with("c", &["--data-dir", &cluster.machine.path("c"), "--encrypt", "permissive"]);
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let builder = bruit::Node::bind("127.0.0.1:0").name("library").profile(bruit::Profile::Wan).key_file(&cluster.key_file);
+    let library = runtime.block_on(builder.seeds([&cluster.addresses[0]]).start()).unwrap();
+    let commands = || {
+        cluster.await_members(&["a"], 3);
+        cluster.machine.wait_for_status("a", "library", "alive");
+        let (stopped, report) = cluster.rotate_despite("", &["--agent", "a"]);
+        assert_exit(&stopped, 5);
+        assert_eq!(obstacles(&report), ["b not-stored", "c permissive", "library unsupported"]);
+        assert!(["a", "b", "c"].iter().all(|name| cluster.keys(name) == cluster.keys_in(&cluster.key_file)));
+    };
+    std::thread::scope(|scope| {
+        let commands = scope.spawn(commands);
+        while !commands.is_finished() {
+            runtime.block_on(async { tokio::time::sleep(std::time::Duration::from_millis(50)).await });
+        }
+    });
+    runtime.block_on(library.leave()).unwrap();
+    cluster.machine.wait_for_status("a", "library", "left");
+
+    let report = cluster.rotate(&["--agent", "a", "--force"]);
+    assert_eq!((cluster.keys("a"), cluster.keys("c")), (json!([report["key"]]), cluster.keys_in(&cluster.key_file)));
+    assert_eq!(cluster.keys("b"), cluster.keys("a"), "a member without a disk takes the key into memory");
+    assert_eq!(report["left"], json!(["library"]));
+    assert!(obstacles(&report).iter().any(|obstacle| obstacle.starts_with("c ")), "{report}");
+}
+
+#[test]
+fn a_member_that_cannot_write_its_keys_stops_the_rotation_until_it_can() {
+    let cluster = Cluster::new();
+    let _agents = [cluster.start("a"), cluster.start("b")];
+    cluster.await_members(&["a"], 2);
+    let (old, in_the_way) = (cluster.keys("b"), cluster.machine.path("b/keyring.new"));
+    fs::create_dir(&in_the_way).unwrap();
+    let (stopped, report) = cluster.rotate_despite("", &["--agent", "a"]);
+    assert_exit(&stopped, 5);
+    assert_eq!(
+        (obstacles(&report), cluster.keys("b"), &cluster.keys("a")[0]),
+        (vec!["b not-stored".into()], old.clone(), &old[0])
+    );
+    fs::remove_dir(in_the_way).unwrap();
+    assert_eq!(json!([cluster.rotate(&["--agent", "a"])["key"]]), cluster.keys("b"));
+}
+
+#[test]
+fn rotation_is_refused_without_required_encryption_or_full_membership() {
+    let machine = Machine::new();
+    let key = machine.key("cluster.key");
+    for (name, args, cause) in [
+        ("open", &[][..], "does not encrypt"),
+        ("permissive", &["--key-file", &key, "--encrypt", "permissive"], "accepts plaintext"),
+        ("partial", &["--key-file", &key, "--membership", "partial"], "membership"),
+        ("both", &["--key-file", &key, "--membership", "both"], "membership"),
+    ] {
+        let _agent = machine.start(name, args);
+        let out = machine.bruit(&["keys", "rotate", "--agent", name]);
+        assert!(out.status.code() == Some(7) && text(&out.stderr).contains(cause), "{name}: {out:?}");
+    }
+}
+
+#[test]
+fn a_key_is_not_exported_in_plaintext_beyond_loopback() {
+    let (cluster, port) = (Cluster::new(), share::port());
+    let _a = cluster.start_with("a", &["--data-dir", &cluster.machine.path("a"), "--http", &format!("0.0.0.0:{port}")]);
+    cluster.await_members(&["a"], 1);
+    let body = json!({ "key": cluster.rotate(&["--agent", "a"])["key"] }).to_string();
+    assert_eq!(post(&cluster.machine, "POST", "/v1/keys/export", &body).0, 200);
+    let mut connection = std::net::TcpStream::connect(("127.0.0.1", port)).unwrap();
+    let head = format!("POST /v1/keys/export HTTP/1.0\r\nHost: localhost\r\nContent-Length: {}\r\n\r\n", body.len());
+    std::io::Write::write_all(&mut connection, (head + &body).as_bytes()).unwrap();
+    let mut status = [0; 12];
+    std::io::Read::read_exact(&mut connection, &mut status).unwrap();
+    assert_eq!(text(&status), "HTTP/1.0 403");
+}

@@ -1,0 +1,168 @@
+//! The agent's keys, and its part in a rotation as a member: it stores a change, applies it, and then reports it.
+
+use super::LOG;
+use super::messenger::{self, Pending};
+use super::store::{self, Restored, Store};
+use crate::settings::Settings;
+use bruit::{CallError, Encrypt, KeyId, KeyRing, Node, Stopped};
+use bruit_rotation::{Change, Keys, Reply, Request, Status};
+use std::sync::Arc;
+use tokio::sync::Mutex;
+use tokio::task::AbortHandle;
+use tracing::{info, warn};
+
+/// The key of endpoint state under which an agent that encrypts publishes its [`Status`].
+pub(super) const STATE_KEY: &str = "bruit.keys";
+const NO_DATA_DIR: &str = "it has no data directory";
+
+/// The encryption keys of a running agent.
+pub(crate) struct AgentKeys {
+    pub(super) node: Node,
+    pub(super) pending: Pending,
+    store: Option<Store>,
+    /// Locked from reading the keys until a change is saved and in effect.
+    state: Mutex<State>,
+}
+
+struct State {
+    /// They are kept while encryption is off.
+    keys: Option<Keys>,
+    mode: Encrypt,
+    /// Whether the keys in use differ from the stored ones.
+    is_unsaved: bool,
+    /// The task that receives the messages of rotations. It exists only while no plaintext is accepted.
+    listener: Option<AbortHandle>,
+}
+
+impl AgentKeys {
+    /// Takes over a node that was started with the `restored` keys.
+    pub(crate) async fn start(node: Node, settings: &Settings, restored: Restored) -> Result<Arc<AgentKeys>, Stopped> {
+        let state = State { keys: restored.keys, mode: settings.encrypt_mode(), is_unsaved: restored.is_changed, listener: None };
+        let store = settings.data_dir.as_deref().map(Store::open);
+        let keys = Arc::new(AgentKeys { node, pending: Pending::default(), store, state: Mutex::new(state) });
+        keys.on_configured(&mut *keys.state.lock().await).await?;
+        Ok(keys)
+    }
+
+    /// Applies the mode and the key file of reloaded settings. They take effect even if the result cannot be saved, because a
+    /// restart would merge the same file again.
+    pub(super) async fn reconfigure(self: &Arc<Self>, settings: &Settings) -> Result<(), CallError> {
+        let mut state = self.state.lock().await;
+        state.mode = settings.encrypt_mode();
+        if let Some(listener) = state.listener.take_if(|_| settings.encrypt_mode() != Encrypt::Require) {
+            listener.abort();
+        }
+        state.is_unsaved |= store::merge(&mut state.keys, settings.keys.as_ref());
+        let ring = settings.keys.as_ref().and(state.keys.as_ref()).map(Keys::ring);
+        self.node.set_encryption(state.mode, ring).await?;
+        Ok(self.on_configured(&mut state).await?)
+    }
+
+    async fn on_configured(self: &Arc<Self>, state: &mut State) -> Result<(), Stopped> {
+        if state.mode == Encrypt::Require && state.listener.is_none() {
+            let listener = tokio::spawn(messenger::listen(Arc::clone(self), self.node.rotation_inbox()));
+            state.listener = Some(listener.abort_handle());
+        }
+        self.save_if_unsaved(state).await;
+        self.publish(state).await
+    }
+
+    /// Returns the keys in use, if encryption is required.
+    pub(super) async fn ring(&self) -> Option<KeyRing> {
+        self.state.lock().await.required_keys().map(Keys::ring)
+    }
+
+    /// Returns a key that came from a rotation.
+    pub(super) async fn export(&self, id: KeyId) -> Option<KeyRing> {
+        self.state.lock().await.keys.as_ref()?.export(id)
+    }
+
+    /// Carries out a coordinator's request. Returns `None` unless encryption is required and the node runs.
+    ///
+    /// It must not be cancelled, or a change could be stored without taking effect.
+    pub(super) async fn handle(&self, request: Request) -> Option<Reply> {
+        let mut state = self.state.lock().await;
+        let mut keys = state.required_keys()?.clone();
+        let (mut error, mut key) = (None, None);
+        match request {
+            Request::Status => self.save_if_unsaved(&mut state).await,
+            Request::Fetch(id) => key = keys.export(id),
+            Request::Change { change, is_forced } if keys.apply(&change) => {
+                error = self.save(&keys).await.err();
+                if error.is_none() || is_forced {
+                    self.node.set_encryption(Encrypt::Require, Some(keys.ring())).await.ok()?;
+                    info!(target: LOG, keys = ?keys.ring(), stored = error.is_none(), "{}", describe(&change));
+                    (state.keys, state.is_unsaved) = (Some(keys), error.is_some());
+                }
+            }
+            Request::Change { .. } => {}
+        }
+        self.publish(&state).await.ok()?;
+        let count = |full: &bruit::Full| full.swim().members().filter(|member| member.status != bruit::Status::Left).count();
+        let members = self.node.handle().inspect(count).await.ok()? as u32;
+        let error = error.or_else(|| self.storage_problem(&state));
+        Some(Reply { status: self.status(&state)?, members, error, key })
+    }
+
+    async fn save(&self, keys: &Keys) -> Result<(), String> {
+        let store = self.store.as_ref().ok_or(NO_DATA_DIR)?;
+        store.save(keys).await.map_err(|error| error.to_string())
+    }
+
+    async fn save_if_unsaved(&self, state: &mut State) {
+        if let Some(keys) = state.keys.as_ref().filter(|_| state.is_unsaved) {
+            state.is_unsaved = self.save(keys).await.is_err();
+        }
+    }
+
+    /// Returns why a restart could lose a change of the keys.
+    fn storage_problem(&self, state: &State) -> Option<String> {
+        if self.store.is_none() {
+            return Some(NO_DATA_DIR.into());
+        }
+        self.node.handle().storage().failing.or_else(|| state.is_unsaved.then(|| "its last write of the keys failed".into()))
+    }
+
+    fn status(&self, state: &State) -> Option<Status> {
+        let keys = state.keys.as_ref().filter(|_| state.mode != Encrypt::Off)?;
+        Some(Status {
+            is_volatile: self.store.is_none() || state.is_unsaved,
+            is_permissive: state.mode == Encrypt::Permissive,
+            ..keys.status()
+        })
+    }
+
+    /// Publishes the status in endpoint state, if it has changed.
+    async fn publish(&self, state: &State) -> Result<(), Stopped> {
+        let (me, value) = (self.node.handle().record().id(), self.status(state).map(|status| status.to_string()));
+        let written = self.node.handle().command(move |full, cx| {
+            let published = full.state()?.get(me, STATE_KEY).map(|published| published.value.to_string());
+            if published == value {
+                return None;
+            }
+            full.in_also(cx, |state, cx| match &value {
+                Some(value) => state.advertise(cx, STATE_KEY, value).err().map(|error| error.to_string()),
+                None => state.remove(cx, STATE_KEY).err().map(|error| error.to_string()),
+            })?
+        });
+        if let Some(error) = written.await? {
+            warn!(target: LOG, %error, "cannot publish the key ids in endpoint state");
+        }
+        Ok(())
+    }
+}
+
+impl State {
+    fn required_keys(&self) -> Option<&Keys> {
+        self.keys.as_ref().filter(|_| self.mode == Encrypt::Require)
+    }
+}
+
+fn describe(change: &Change) -> &'static str {
+    match change {
+        Change::Install { .. } => "installed a new key",
+        Change::Prune { .. } => "dropped unused keys",
+        Change::Use { .. } => "switched to the new key",
+        Change::Retire(_) => "retired the old keys",
+    }
+}

@@ -1,0 +1,123 @@
+//! Collects the status of every member before a step of a rotation, and finds the members that stand in its way.
+//!
+//! The status that a member publishes in endpoint state only shows that it can take part. It is no confirmation: it may be that
+//! of a process that has since crashed, or been replaced by one without its data. So every member is asked again.
+
+use super::member::STATE_KEY;
+use super::messenger::ask_all;
+use crate::agent::Agent;
+use crate::health::{Freshness, Health};
+use bruit::{Member, Node, PeerId, Status as Liveness, Stopped};
+use bruit_api::encryption::{Obstacle, ObstacleReason as Reason};
+use bruit_rotation::{Reply, Request, Status};
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// How long an obstacle that usually passes is waited for: two rounds of gossip, in which a join or a refutation spreads.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(2);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The state of the cluster before a step.
+#[derive(Default)]
+pub(super) struct Survey {
+    /// The members that replied, starting with this agent.
+    pub(super) members: Vec<Member>,
+    /// The status of each of them.
+    pub(super) statuses: Vec<Status>,
+    pub(super) obstacles: Vec<Obstacle>,
+    /// The names of the members that had left before the rotation began.
+    pub(super) left: Vec<String>,
+}
+
+/// Returns all members, starting with this agent, and the status that each has published.
+pub(super) async fn published(node: &Node) -> Result<Vec<(Member, Option<Status>)>, Stopped> {
+    let list = |full: &bruit::Full| {
+        let status = |member: &Member| Status::parse(&full.state()?.get(member.id(), STATE_KEY)?.value);
+        full.swim().members().map(|member| (member.clone(), status(member))).collect()
+    };
+    node.handle().inspect(list).await
+}
+
+/// Surveys the cluster, for a rotation that has been running for `elapsed`.
+pub(super) async fn survey(agent: &Agent, elapsed: Duration) -> Result<Survey, Stopped> {
+    let start = Instant::now();
+    let mut replies: BTreeMap<PeerId, Reply> = BTreeMap::new();
+    loop {
+        let can_reply = |(member, status): &(Member, Option<Status>)| {
+            member.status == Liveness::Alive && status.as_ref().is_some_and(|status| !status.is_permissive)
+        };
+        let unasked = published(&agent.node).await?.into_iter().filter(can_reply).map(|(member, _)| member.id());
+        let unasked: Vec<PeerId> = unasked.filter(|id| !replies.contains_key(id)).collect();
+        let answers = ask_all(&agent.keys, &unasked, &Request::Status).await;
+        replies.extend(unasked.into_iter().zip(answers).filter_map(|(id, reply)| Some((id, reply?))));
+
+        // Read the members again, to include those that have joined or failed meanwhile.
+        let survey = assess(agent, &mut replies, elapsed + start.elapsed()).await?;
+        let may_pass = |obstacle: &Obstacle| {
+            matches!(obstacle.reason, Reason::Suspect | Reason::Unresponsive | Reason::Unsupported | Reason::UnknownMembers)
+        };
+        if !survey.obstacles.iter().any(may_pass) || start.elapsed() > SETTLE_TIMEOUT {
+            return Ok(survey);
+        }
+        sleep(RETRY_INTERVAL).await;
+    }
+}
+
+/// Judges each member. Removes the replies that are worth asking for again.
+async fn assess(agent: &Agent, replies: &mut BTreeMap<PeerId, Reply>, elapsed: Duration) -> Result<Survey, Stopped> {
+    let (members, now) = (published(&agent.node).await?, agent.node.now());
+    let known = members.iter().filter(|(member, _)| member.status != Liveness::Left).count();
+    let mut survey = Survey::default();
+    for (member, status) in members {
+        let (name, reply) = (member.record.name(), replies.get(&member.id()).filter(|_| member.status.is_live()).cloned());
+        let reason = match (member.status, status, &reply) {
+            (Liveness::Left, ..) if now.since(member.since) > elapsed => {
+                survey.left.push(name.into());
+                continue;
+            }
+            (Liveness::Left, ..) => Some(Reason::Left),
+            (Liveness::Dead, ..) => Some(Reason::Dead),
+            (Liveness::Suspect, ..) => Some(Reason::Suspect),
+            (_, None, _) => Some(Reason::Unsupported),
+            (_, Some(status), _) if status.is_permissive => Some(Reason::Permissive),
+            (_, _, None) => Some(Reason::Unresponsive),
+            (_, _, Some(reply)) if reply.error.is_some() => Some(Reason::NotStored),
+            (_, _, Some(reply)) if reply.members as usize > known => {
+                replies.remove(&member.id());
+                Some(Reason::UnknownMembers)
+            }
+            _ => None,
+        };
+        survey.obstacles.extend(reason.map(|reason| obstacle(name, reason, reply.as_ref())));
+        if let Some(reply) = reply {
+            survey.statuses.push(reply.status);
+            survey.members.push(member);
+        }
+    }
+    if survey.obstacles.is_empty() && !Health::with(agent, Freshness::Cached).await?.is_synced {
+        let detail = "has not joined the cluster, or is leaving it: run the command on another member".into();
+        survey.obstacles.push(Obstacle { node: agent.node.name().into(), reason: Reason::UnknownMembers, detail });
+    }
+    Ok(survey)
+}
+
+/// Describes an obstacle and its remedy.
+pub(super) fn obstacle(node: &str, reason: Reason, reply: Option<&Reply>) -> Obstacle {
+    let detail = match reason {
+        Reason::Dead => "is down: start it, or remove it with `bruit force-leave`".into(),
+        Reason::Suspect => "is suspected to be down: start it, or remove it with `bruit force-leave`".into(),
+        Reason::Left => "left during the rotation: if it is restarting, wait until it has joined".into(),
+        Reason::Unsupported => "is too old, is a library node, or does not encrypt: upgrade it, or rotate by key files".into(),
+        Reason::Permissive => "accepts plaintext: set `encrypt = \"require\"` on it".into(),
+        Reason::NotStored => {
+            let why = reply.and_then(|reply| reply.error.as_deref()).unwrap_or_default();
+            format!("is unable to persist the key ({why}): give it a writable `data_dir`")
+        }
+        Reason::UnknownMembers => "knows members that this agent does not: run the command there".into(),
+        Reason::Unresponsive | Reason::Other(_) => {
+            "does not answer: check that it runs and accepts TCP; if it has just joined, add the new key to its key file".into()
+        }
+    };
+    Obstacle { node: node.into(), reason, detail }
+}
