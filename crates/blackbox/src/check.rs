@@ -5,6 +5,7 @@ mod aggregates;
 mod builder;
 mod copies;
 pub(crate) mod events;
+mod keys;
 pub(crate) mod kv;
 mod queries;
 pub(crate) mod reception;
@@ -50,6 +51,8 @@ pub(crate) enum Rule {
     QueryDeadline,
     QueryResult,
     QueryCompletion,
+    KeyLockout,
+    KeyRotation,
     HealthyReceives,
     Readiness,
     AgentExit,
@@ -88,6 +91,8 @@ impl Rule {
             Rule::QueryDeadline => ("query-deadline", "a query does not start after its deadline"),
             Rule::QueryResult => ("query-result", "each addressed node has one result, which matches what its handler ran"),
             Rule::QueryCompletion => ("query-completion", "after the faults end, a query from any node succeeds on all nodes"),
+            Rule::KeyLockout => ("key-lockout", "however a rotation is interrupted, every node can decrypt every other"),
+            Rule::KeyRotation => ("key-rotation", "a rotation waits for all nodes, and then leaves only its key, for good"),
             Rule::HealthyReceives => ("healthy-receives", "a node that reports itself healthy receives what its peers publish"),
             Rule::Readiness => ("readiness", "a node is ready unless a fault affects it, and a ready node serves reads"),
             Rule::AgentExit => ("agent-exit", "an agent exits when it is asked to, and only then"),
@@ -139,7 +144,9 @@ pub(crate) fn run(history: &History) -> Verdict {
     let mut verdict = Verdict::default();
     check_processes(history, &mut verdict);
     let timeline = Timeline::new(history);
-    for check in [kv::check, events::check, state::check, ring::check, aggregates::check, queries::check, reception::check] {
+    for check in
+        [kv::check, events::check, state::check, ring::check, aggregates::check, queries::check, keys::check, reception::check]
+    {
         check(history, &timeline, &mut verdict);
     }
     verdict

@@ -138,8 +138,13 @@ impl Client {
 
     /// Starts a CLI command that keeps running against a node, and appends its output to `log`.
     pub(crate) fn spawn(&self, node: Node, args: &[&str], log: &Path) -> io::Result<Child> {
+        self.spawn_at(&control_socket(node), args, log)
+    }
+
+    /// Like [`spawn`](Client::spawn), for any socket.
+    pub(crate) fn spawn_at(&self, socket: &Path, args: &[&str], log: &Path) -> io::Result<Child> {
         let log = File::options().create(true).append(true).open(log)?;
-        command(&self.bruit).env("BRUIT_AGENT", control_socket(node)).args(args).stdout(log.try_clone()?).stderr(log).spawn()
+        command(&self.bruit).env("BRUIT_AGENT", socket).args(args).stdout(log.try_clone()?).stderr(log).spawn()
     }
 
     /// Runs a CLI command against a node. Returns `None` if it timed out or was ended by a signal.

@@ -120,7 +120,7 @@ pub(crate) fn handler_log(node: Node) -> PathBuf {
     node_file(node, "handler.log")
 }
 
-fn key_file() -> PathBuf {
+pub(crate) fn key_file() -> PathBuf {
     Path::new(ROOT).join("cluster.key")
 }
 

@@ -6,6 +6,7 @@ use crate::history::{ClusterEvent, Event};
 use crate::node::{Node, NodeSet};
 use crate::plan::Step;
 use crate::process::{DEADLINE, poll};
+use crate::rotation;
 use crate::workload::{Context, Workload, reception};
 use fastrand::Rng;
 use rustix::process::Signal;
@@ -188,6 +189,9 @@ impl<'a> Nemesis<'a> {
             }
             Step::Flood(node) => self.workloads.iter().for_each(|workload| workload.flood(self.cx, node)),
             Step::AwaitReception(node) => reception::observe(self.cx, self.workloads, node),
+            Step::InterruptRotation { node, step, delay } => rotation::interrupt(self.cx, node, step, delay)?,
+            Step::AttemptRotation { node, down } => rotation::attempt(self.cx, node, down),
+            Step::CompleteRotation { node, provisions } => rotation::complete(self.cx, node, provisions)?,
             Step::AwaitReady(node) => {
                 if poll(SLOW_LINK_LIMIT, PROBE_INTERVAL, || self.cx.client.is_ready(node).then_some(())).is_none() {
                     self.inject(Fault::Heal)?;

@@ -2,6 +2,7 @@
 
 pub(crate) mod aggregates;
 pub(crate) mod events;
+pub(crate) mod keys;
 pub(crate) mod kv;
 pub(crate) mod queries;
 pub(crate) mod reception;
@@ -43,6 +44,7 @@ pub(crate) enum Event {
     Aggregates(aggregates::Event),
     Queries(queries::Event),
     Reception(reception::Reception),
+    Keys(keys::Event),
 }
 
 /// The result of a request that changes something at one node.
@@ -97,7 +99,8 @@ impl History {
             let (counts, kind) = match &entry.event {
                 Event::Cluster(ClusterEvent::Fault(fault)) => (&mut faults, fault.kind()),
                 Event::Cluster(ClusterEvent::MemoryLost(_)) => (&mut faults, Some("restart without a data directory")),
-                Event::Cluster(_) | Event::Reception(_) => continue,
+                Event::Keys(keys::Event::Interrupted { .. }) => (&mut faults, Some("interrupted key rotation")),
+                Event::Cluster(_) | Event::Keys(_) | Event::Reception(_) => continue,
                 Event::Kv(event) => (&mut operations, event.kind()),
                 Event::Events(event) => (&mut operations, event.kind()),
                 Event::State(event) => (&mut operations, event.kind()),
@@ -126,6 +129,7 @@ impl fmt::Display for Entry {
             Event::Aggregates(event) => write!(f, "aggregate {event:?}"),
             Event::Queries(queries::Event::Query { node, query, .. }) => write!(f, "at {node}: {query:?}"),
             Event::Queries(queries::Event::Run(run)) => write!(f, "query {run:?}"),
+            Event::Keys(event) => event.fmt(f),
             Event::Reception(reception) => reception.fmt(f),
         }
     }

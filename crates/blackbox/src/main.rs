@@ -14,6 +14,7 @@ mod options;
 mod plan;
 mod process;
 mod report;
+mod rotation;
 mod round;
 mod sandbox;
 mod selection;

@@ -8,7 +8,7 @@ use crate::faults::Fault;
 use crate::node::{Node, NodeSet};
 use crate::selection::{Feature, Selection};
 use fastrand::Rng;
-use scenarios::{EVENT_FLOOD, SCENARIOS, Scenario, Script};
+use scenarios::{EVENT_FLOOD, KEY_ROTATION, SCENARIOS, Scenario, Script};
 use std::fmt;
 use std::time::Duration;
 
@@ -42,6 +42,22 @@ pub(crate) enum Step {
     Flood(Node),
     /// Publishes at every node while a firewall affects this one, and waits until all healthy nodes have received it.
     AwaitReception(Node),
+    /// Starts `bruit keys rotate`, and kills it `delay` after it has requested this step.
+    InterruptRotation {
+        node: Node,
+        step: usize,
+        delay: Duration,
+    },
+    /// Runs `bruit keys rotate` while nodes are down.
+    AttemptRotation {
+        node: Node,
+        down: NodeSet,
+    },
+    /// Runs `bruit keys rotate` until it succeeds. If it `provisions`, the new key then replaces the cluster's key file.
+    CompleteRotation {
+        node: Node,
+        provisions: bool,
+    },
     /// Waits for `/readyz`, while all agents run and can reach each other.
     AwaitReady(Node),
     /// Waits until all nodes are ready and have converged, and checks the history.
@@ -89,8 +105,13 @@ impl Plan {
         };
         let disks =
             if disks.is_empty() && usable_scenarios(selection).all(|scenario| scenario.needs_disk) { nodes } else { disks };
-        let mut scenarios: Vec<_> =
-            usable_scenarios(selection).filter(|scenario| !scenario.needs_disk || !disks.is_empty()).collect();
+        // A rotation needs a disk at every node.
+        let disks = if usable_scenarios(selection).all(|scenario| scenario.name == KEY_ROTATION) { nodes } else { disks };
+        let has_disks = |scenario: &&Scenario| match scenario.name {
+            KEY_ROTATION => disks == nodes,
+            _ => !scenario.needs_disk || !disks.is_empty(),
+        };
+        let mut scenarios: Vec<_> = usable_scenarios(selection).filter(has_disks).collect();
         rng.shuffle(&mut scenarios);
         scenarios.truncate(SCENARIOS_PER_ROUND);
         // After a flood, every restart would transfer a full window of events.
@@ -112,7 +133,8 @@ impl Plan {
         let cut = |fault| if let Fault::PowerCut(node) = fault { Some(node) } else { None };
         let on_ext4 = episodes.iter().flat_map(Episode::faults).filter_map(cut).collect();
         let ring_crash = Some(["move", "move", "hold"][rng.usize(..3)]).filter(|_| selection.workloads.contains(&Feature::Ring));
-        let layout = Layout { nodes, disks, skewed, on_ext4, encrypted: rng.bool(), ring_crash };
+        let encrypted = rng.bool() || episodes.iter().any(|episode| episode.name == KEY_ROTATION);
+        let layout = Layout { nodes, disks, skewed, on_ext4, encrypted, ring_crash };
         Plan { layout, simultaneous_start: rng.bool(), episodes }
     }
 
@@ -225,6 +247,10 @@ mod tests {
                     Step::Inject(Fault::PowerCut(node)) => require(has_idle_disk(node) && layout.on_ext4.contains(node)),
                     Step::Publish(node) | Step::Flood(node) => require(!stopped.union(paused).contains(node)),
                     Step::AwaitReception(_) => require(stopped.union(paused).union(full).union(empty).is_empty()),
+                    Step::InterruptRotation { .. } | Step::CompleteRotation { .. } => {
+                        require(layout.encrypted && layout.disks == layout.nodes && stopped.is_empty());
+                    }
+                    Step::AttemptRotation { node, down } => require(down == stopped && !down.contains(node)),
                     Step::Wait(_) => {}
                     Step::AwaitReady(node) => {
                         require(!is_cut && stopped.union(paused).union(full).is_empty());

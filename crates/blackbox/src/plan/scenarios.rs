@@ -28,9 +28,10 @@ pub(super) struct Scenario {
 }
 
 pub(crate) const POWER_CUT: &str = "power-cut";
+pub(super) const KEY_ROTATION: &str = "key-rotation";
 pub(super) const EVENT_FLOOD: &str = "event-flood";
 
-pub(super) static SCENARIOS: [Scenario; 15] = [
+pub(super) static SCENARIOS: [Scenario; 16] = [
     Scenario { name: "crash", needs_disk: false, workload: None, script: crash },
     Scenario { name: "pause", needs_disk: false, workload: None, script: pause },
     Scenario { name: "partition", needs_disk: false, workload: None, script: partition },
@@ -45,6 +46,7 @@ pub(super) static SCENARIOS: [Scenario; 15] = [
     Scenario { name: "corruption", needs_disk: true, workload: Some(Feature::Kv), script: corruption },
     Scenario { name: "full-disk", needs_disk: true, workload: None, script: full_disk },
     Scenario { name: POWER_CUT, needs_disk: true, workload: None, script: power_cut },
+    Scenario { name: KEY_ROTATION, needs_disk: true, workload: None, script: key_rotation },
     Scenario { name: EVENT_FLOOD, needs_disk: false, workload: Some(Feature::Events), script: event_flood },
 ];
 
@@ -300,6 +302,27 @@ fn power_cut(script: &mut Script<'_>) {
     script.wait(100..2000);
     script.each(victims, Start);
     script.wait(500..2000);
+}
+
+/// Rotates the key three times, and kills the command and some or all agents while it is installed, used and retired. The agents
+/// restart with the original key file.
+fn key_rotation(script: &mut Script<'_>) {
+    // The command's steps: install; use elsewhere, save the key, use here; retire elsewhere after a second, retire here.
+    for steps in [1..2, 2..5, 5..7] {
+        let (node, provisions, step) = (script.pick(script.nodes), steps.contains(&5), script.rng.usize(steps));
+        let delay = Duration::from_millis(script.rng.u64(..60) + if step == 5 { 1000 } else { 0 });
+        script.steps.push(Step::InterruptRotation { node, step, delay });
+        let down = if script.rng.u8(..3) == 0 { script.nodes } else { script.subset() };
+        script.each(down, Kill);
+        if down != script.nodes {
+            let node = script.pick(script.nodes.difference(down));
+            script.steps.push(Step::AttemptRotation { node, down });
+        }
+        script.each(down, Start);
+        script.steps.extend(down.iter().map(Step::AwaitReady));
+        let node = script.pick(script.nodes);
+        script.steps.push(Step::CompleteRotation { node, provisions });
+    }
 }
 
 /// Sends so many events while a node is down or cut off that it cannot get all of them afterwards.
