@@ -6,11 +6,13 @@ use super::client::ApiClient;
 use crate::cli::{Format, RotateBenchOptions};
 use crate::output;
 use anyhow::{Context, Result, ensure};
+use futures_util::future::try_join_all;
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::process::{ExitCode, Stdio};
 use std::time::Duration;
-use tokio::time::{Instant, interval, sleep};
+use tokio::sync::watch;
+use tokio::time::{Instant, interval_at, sleep};
 
 /// The time limit for the cluster to form, for the rotation, and for the last events to arrive.
 const TIMEOUT: Duration = Duration::from_secs(90);
@@ -26,6 +28,8 @@ struct Figures {
     /// The time from the start of `bruit keys rotate` until its exit.
     rotation_ms: f64,
     events_sent: u64,
+    /// The rate that was reached, which an overloaded machine keeps below the requested one.
+    events_per_s: f64,
     /// The deliveries that are missing, over all agents.
     events_lost: u64,
     /// The suspicions that began after the cluster had formed, over all agents.
@@ -44,11 +48,9 @@ pub(super) fn rotate(options: &RotateBenchOptions, format: Format) -> Result<Exi
     match format {
         Format::Json => output::json(&figures),
         Format::Text => {
-            let Figures { agents, rotation_ms, events_sent, .. } = figures;
-            println!(
-                "{agents} agents rotated their key in {rotation_ms:.0} ms; {events_sent} events at {} a second",
-                options.rate
-            );
+            let Figures { agents, rotation_ms, events_sent, events_per_s, .. } = figures;
+            println!("{agents} agents rotated their key in {rotation_ms:.0} ms");
+            println!("{events_sent} events were sent, {events_per_s:.0} a second");
             bounds.iter().for_each(Bound::print);
         }
     }
@@ -62,8 +64,7 @@ async fn measure(options: &RotateBenchOptions) -> Result<Figures> {
     let cluster = Cluster { workspace: &workspace, names: &names };
     let (delivered, suspicions) = (cluster.total(DELIVERED).await?, cluster.total(SUSPICIONS).await?);
 
-    let mut events_sent = 0;
-    let (stop, stopped) = tokio::sync::watch::channel(false);
+    let ((stop, stopped), load_start) = (watch::channel(false), Instant::now());
     let rotation = async {
         sleep(MARGIN).await;
         let elapsed = cluster.rotate().await?;
@@ -71,20 +72,10 @@ async fn measure(options: &RotateBenchOptions) -> Result<Figures> {
         stop.send_replace(true);
         Ok(elapsed)
     };
-    let load = async {
-        let mut ticks = interval(Duration::from_secs(1) / options.rate);
-        while !*stopped.borrow() {
-            ticks.tick().await;
-            cluster
-                .api(&names[events_sent as usize % names.len()])
-                .await?
-                .post("/v1/events", &json!({ "name": "bench" }))
-                .await?;
-            events_sent += 1;
-        }
-        anyhow::Ok(())
-    };
-    let (elapsed, ()) = tokio::try_join!(rotation, load)?;
+    let senders = (0..options.agents).map(|index| cluster.send_events(index, options.rate, stopped.clone()));
+    let (elapsed, sent) = tokio::try_join!(rotation, try_join_all(senders))?;
+    let events_sent: u64 = sent.iter().sum();
+    let events_per_s = events_sent as f64 / load_start.elapsed().as_secs_f64();
 
     let (expected, start) = (delivered + events_sent * u64::from(options.agents), Instant::now());
     while cluster.total(DELIVERED).await? < expected && start.elapsed() < TIMEOUT {
@@ -94,6 +85,7 @@ async fn measure(options: &RotateBenchOptions) -> Result<Figures> {
         agents: options.agents,
         rotation_ms: elapsed.as_secs_f64() * 1e3,
         events_sent,
+        events_per_s,
         events_lost: expected.saturating_sub(cluster.total(DELIVERED).await?),
         suspicions: cluster.total(SUSPICIONS).await? - suspicions,
         agents_with_other_keys: cluster.count_with_other_keys().await?,
@@ -146,6 +138,21 @@ impl Cluster<'_> {
             total += value.with_context(|| format!("{name} has no metric {metric}"))?;
         }
         Ok(total)
+    }
+
+    /// Sends one agent's share of `rate` events a second until `stopped` changes. Returns their number.
+    async fn send_events(&self, index: u16, rate: u32, mut stopped: watch::Receiver<bool>) -> Result<u64> {
+        let (gap, mut sent) = (Duration::from_secs(1) / rate, 0);
+        let mut ticks = interval_at(Instant::now() + gap * u32::from(index), gap * self.names.len() as u32);
+        loop {
+            tokio::select! {
+                biased;
+                _ = stopped.changed() => return Ok(sent),
+                _ = ticks.tick() => {}
+            }
+            self.api(&self.names[usize::from(index)]).await?.post("/v1/events", &json!({ "name": "bench" })).await?;
+            sent += 1;
+        }
     }
 
     /// Runs `bruit keys rotate`, and returns how long it took.
