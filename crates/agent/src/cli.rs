@@ -1,6 +1,7 @@
 //! The command-line interface. Clap turns the doc comments on commands and arguments into their help.
 
 mod aggregate;
+mod credentials;
 mod decode;
 mod event;
 mod handle;
@@ -14,6 +15,7 @@ mod service;
 #[cfg(feature = "lab")]
 mod simulation;
 mod state;
+mod tokens;
 mod wait;
 mod watch;
 
@@ -24,6 +26,7 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use std::path::PathBuf;
 
 pub(crate) use aggregate::{AggregateCommand, FilterOptions, QueryOptions};
+pub(crate) use credentials::CredentialOptions;
 pub(crate) use decode::DecodeOptions;
 pub(crate) use event::{EventCommand, EventOptions};
 pub(crate) use handle::{EventFilter, HandleOptions, MAX_QUEUE, MemberEvent};
@@ -36,6 +39,7 @@ pub(crate) use service::{AddOptions, ServiceCommand};
 #[cfg(feature = "lab")]
 pub(crate) use simulation::*;
 pub(crate) use state::StateCommand;
+pub(crate) use tokens::Tokens;
 pub(crate) use wait::{WaitOptions, positive_duration};
 pub(crate) use watch::{WatchCommand, WatchOptions};
 
@@ -54,6 +58,8 @@ pub(crate) struct Cli {
     /// the only agent on this machine.
     #[arg(long, global = true, value_name = "NAME|PATH|URL")]
     pub(crate) agent: Option<String>,
+    #[command(flatten)]
+    pub(crate) credentials: CredentialOptions,
 }
 
 const EXIT_CODES: &str = "\
@@ -146,6 +152,9 @@ pub(crate) enum Command {
     /// Generate, list or rotate encryption keys.
     #[command(subcommand)]
     Keys(Keys),
+    /// Generate tokens for the HTTP API.
+    #[command(subcommand)]
+    Tokens(Tokens),
     Handle(HandleOptions),
     /// Decode captured packets.
     ///

@@ -1,6 +1,7 @@
 //! The commands that send requests to a running agent.
 
 mod aggregate;
+pub(crate) mod credentials;
 mod cursor;
 mod find;
 mod handle;
@@ -15,6 +16,7 @@ mod query;
 mod reset;
 mod ring;
 mod service;
+mod tls;
 mod wait;
 mod watch;
 
@@ -61,6 +63,8 @@ const HEALTH_PATH: &str = "/v1/health";
 pub(crate) struct Failure {
     code: u8,
     text: String,
+    /// Whether the failure ends every retry loop, because only an operator can fix it.
+    is_permanent: bool,
 }
 
 impl Failure {
@@ -74,7 +78,11 @@ impl Failure {
     const TIMEOUT: u8 = 8;
 
     fn new(code: u8, text: impl Into<String>) -> Failure {
-        Failure { code, text: text.into() }
+        Failure { code, text: text.into(), is_permanent: false }
+    }
+
+    fn permanent(code: u8, text: impl Into<String>) -> Failure {
+        Failure { is_permanent: true, ..Failure::new(code, text) }
     }
 }
 
@@ -153,13 +161,13 @@ pub(crate) fn watch(command: &WatchCommand, agent: Option<String>) -> Result<Exi
 fn with_agent(agent: Option<String>, command: impl AsyncFnOnce(Option<&str>) -> Result<ExitCode, Failure>) -> Result<ExitCode> {
     let agent = agent.or_else(|| std::env::var("BRUIT_AGENT").ok()).filter(|name| !name.is_empty());
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let result = runtime.block_on(command(agent.as_deref()));
+    let result = credentials::check_flags().and_then(|()| runtime.block_on(command(agent.as_deref())));
     // Dropping the runtime would wait for a DNS lookup that has already timed out.
     runtime.shutdown_background();
     Ok(result.unwrap_or_else(report_failure))
 }
 
-fn report_failure(Failure { code, text }: Failure) -> ExitCode {
+fn report_failure(Failure { code, text, .. }: Failure) -> ExitCode {
     match code {
         // Each line of a configuration error already names its source.
         BAD_CONFIG => eprintln!("{text}"),
@@ -342,9 +350,13 @@ fn error_response(reply: &Reply) -> Failure {
     };
     // The client only uses routes that an agent of the same version has.
     let is_unknown_route = status == 405 || cause == ProblemCode::NoSuchRoute;
-    let hint = if is_unknown_route { format!("; {AGENT_TOO_OLD}") } else { String::new() };
+    let hint = match status {
+        _ if is_unknown_route => format!("; {AGENT_TOO_OLD}"),
+        401 => "; give it with --token-file, BRUIT_TOKEN_FILE or BRUIT_TOKEN".into(),
+        _ => String::new(),
+    };
     let detail = if detail.is_empty() { format!("the agent returned HTTP {status}") } else { detail };
-    Failure::new(code, detail + &hint)
+    Failure { code, text: detail + &hint, is_permanent: code == Failure::DENIED || cause == ProblemCode::TlsRequired }
 }
 
 /// Decodes an event of `/v1/stream`. A kind from a newer agent may use a field for another type, so only its name is kept then.

@@ -18,6 +18,7 @@ mod files;
 mod keys;
 #[cfg(feature = "lab")]
 mod lab;
+mod tokens;
 #[cfg(any(test, not(feature = "lab")))]
 mod without_lab;
 
@@ -30,6 +31,7 @@ use std::process::ExitCode;
 pub fn run() -> ExitCode {
     let cli = cli::parse();
     let lines = cli.output.lines();
+    client::credentials::configure(cli.credentials);
     let done = match cli.command {
         Command::Agent(options) => bruit_daemon::run(*options, output::colours(&std::io::stderr())),
         Command::Client(command) => client::run(&command, cli.agent, cli.output),
@@ -48,6 +50,7 @@ pub fn run() -> ExitCode {
         Command::Keys(Keys::Ls { cluster: true, .. }) => client::cluster_keys(cli.agent, cli.output),
         Command::Keys(Keys::Rotate(options)) => client::rotate(&options, cli.agent, lines),
         Command::Keys(Keys::Ls { file: None, .. }) => client::run(&Client::Keys, cli.agent, cli.output),
+        Command::Tokens(command) => tokens::run(command, lines),
         Command::Handle(options) => client::handle(&options, cli.agent, lines),
         Command::Decode(options) => decode::run(&options, lines),
         Command::Simulation(command) => command.run(lines),

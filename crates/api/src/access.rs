@@ -13,6 +13,9 @@ use std::sync::LazyLock;
 /// The declaration of a route whose handler checks each key that it writes against the token's prefixes.
 pub(crate) const PER_KEY: &str = "write:kv:{key}";
 
+/// The start of the comment with which the agent ends an event stream that is no longer allowed. The reason follows it.
+pub const STREAM_DENIED: &str = ": denied: ";
+
 /// A permission that a token has, or that a request needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Scope {

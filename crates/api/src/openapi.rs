@@ -108,8 +108,8 @@ fn document() -> Value {
         },
         "servers": [{
             "url": "http://localhost",
-            "description": "The control socket, or the TCP address set with `--http`. The API is read-only on a non-loopback \
-                            address.",
+            "description": "The control socket, or the TCP address set with `--http`. Without tokens, the API is read-only on a \
+                            non-loopback address.",
         }],
         "paths": paths,
         "components": {

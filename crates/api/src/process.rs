@@ -41,6 +41,9 @@ pub struct Info {
     pub bound: String,
     /// The TCP address of this API, if it has one.
     pub http: Option<String>,
+    /// Whether that address requires a token. Absent if it does not.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub http_auth: bool,
     /// The advertised addresses.
     pub advertised: Vec<String>,
     /// The membership mode.
@@ -68,8 +71,14 @@ pub struct Info {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Access {
-    /// Whether the listener accepts changes. Those from web pages of other origins are refused regardless.
+    /// Whether the caller may make any changes. Those from web pages of other origins are refused regardless.
     pub writable: bool,
+    /// The name of the caller's token, if it has a valid one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub token: Option<String>,
+    /// The caller's scopes, which are empty without a valid token. Absent if the listener requires no token.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub scopes: Option<Vec<String>>,
 }
 
 /// The settings that a reload changed.
@@ -111,6 +120,8 @@ struct Config {
     state: Section,
     aggregate: Section,
     kv: std::collections::BTreeMap<String, Setting>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tokens: Option<std::collections::BTreeMap<String, Setting>>,
     #[serde(flatten)]
     others: std::collections::BTreeMap<String, Setting>,
 }
@@ -129,7 +140,7 @@ struct Section {
 #[cfg(test)]
 #[derive(Serialize, schemars::JsonSchema)]
 struct Setting {
-    /// The setting's value. An object represents a schema or a service.
+    /// The setting's value. An object represents a schema, a service or a token.
     #[schemars(extend("type" = ["string", "array", "number", "object"], "items" = { "type": "string" }))]
     value: serde_json::Value,
     /// The source of the value: `default`, a file and line, an environment variable or a flag.
@@ -145,7 +156,7 @@ pub(crate) fn operations() -> Vec<Operation> {
             .json::<Info>("The agent's identity, addresses and member counts."),
         Operation::new("get", "/v1/access")
             .public()
-            .summary("Get whether this listener accepts changes. A TCP listener on a non-loopback address is read-only.")
+            .summary("Get the caller's permissions. Without tokens, a TCP listener on a non-loopback address is read-only.")
             .json::<Access>("The caller's permissions."),
         Operation::new("get", "/v1/config")
             .scope("admin")

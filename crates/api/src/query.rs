@@ -197,6 +197,9 @@ pub struct Claim {
     pub tags: Tags,
     /// The agent's current encryption mode. Unless it is `require`, the query may have come from outside the cluster.
     pub encrypt: EncryptMode,
+    /// Whether the agent's TCP listener currently requires a token. Absent if it does not.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub http_auth: bool,
 }
 
 /// A handler's answer. The query succeeded unless it has a non-zero `exit_code`, an `error` or `busy`.

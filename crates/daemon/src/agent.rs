@@ -1,6 +1,7 @@
 //! The state shared by an agent's tasks and request handlers.
 
 use super::log::Log;
+use crate::features::access::Http;
 use crate::features::aggregate::StandingQueries;
 use crate::features::dns::DnsServer;
 use crate::features::encryption::AgentKeys;
@@ -13,7 +14,6 @@ use crate::settings::{AgentOptions, Loaded, Settings};
 use bruit::{CallError, Event, Events, Node};
 use bruit_http::connections;
 use bruit_observer::Observer;
-use std::net::SocketAddr;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::SystemTime;
@@ -64,8 +64,8 @@ pub struct Agent {
     pub(super) services: Arc<Registry>,
     /// Held during a reload, and until the reload's thread has finished reading files.
     pub(super) reloading: Arc<tokio::sync::Mutex<()>>,
-    /// The address of the TCP listener for the HTTP API.
-    pub(super) http: Option<SocketAddr>,
+    /// The TCP listener for the HTTP API.
+    pub(super) http: Http,
 }
 
 impl Agent {
@@ -76,7 +76,7 @@ impl Agent {
         log: Log,
         (tags, keys): (AgentTags, Arc<AgentKeys>),
         services: Arc<Registry>,
-        http: Option<SocketAddr>,
+        http: Http,
     ) -> Agent {
         Agent {
             forwarder: Forwarder::new(&node, &loaded.settings),

@@ -10,6 +10,7 @@ use axum::middleware::Next;
 use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse, Response};
 use bruit::{CallError, Membership};
+use bruit_api::access::Requirement;
 use bruit_http::{Problem, Routes, guarded};
 use std::sync::Arc;
 
@@ -23,7 +24,8 @@ pub fn routes() -> Routes<Arc<Agent>> {
 pub(super) fn router(agent: Arc<Agent>) -> Router {
     let all = from_fn_with_state(Arc::clone(&agent), require_full_membership);
     let observed = agent.observer.router();
-    guarded(refuse_undeclared_parameters(bruit_http::router(routes(), agent).merge(observed))).layer(all)
+    let router = guarded(refuse_undeclared_parameters(bruit_http::router(routes(), Arc::clone(&agent)).merge(observed)));
+    agent.http.access.protect(router.layer(all), Requirement::of)
 }
 
 /// Rejects requests that require full membership if the agent uses partial membership.

@@ -3,6 +3,7 @@
 
 #![allow(clippy::ptr_arg, reason = "all setting parsers share one signature, and some of them resize the vector")]
 
+pub(crate) mod access;
 pub(crate) mod aggregate;
 pub(crate) mod dns;
 pub(crate) mod encryption;
@@ -54,6 +55,8 @@ pub(crate) const FEATURES: &[Feature] = &[
     http::FEATURE,
     storage::FEATURE,
     process::FEATURE,
+    // Last, because new tokens may end the very request that asked for the reload.
+    access::FEATURE,
 ];
 
 /// The future of an asynchronous hook.

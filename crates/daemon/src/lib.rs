@@ -28,6 +28,7 @@ use agent::{Agent, Phase};
 use anyhow::{Context, Result, anyhow};
 use bruit::{CallError, Node, StartError, Starting};
 use bruit_http::{ConnectionLimit, Listener, SHUTDOWN_GRACE_PERIOD, Server, connections};
+use features::access::Http;
 use features::dns::DnsServer;
 use features::{FEATURES, encryption, service, tags};
 use futures_util::future::join_all;
@@ -120,7 +121,7 @@ impl Restored {
 /// The agent's listeners. They are bound before the node starts, so a failure is known before other members see it.
 struct Listening {
     socket: PathBuf,
-    http: Option<SocketAddr>,
+    http: Http,
     forward: Option<TcpListener>,
     monitoring: Option<Monitoring>,
     servers: Vec<Server>,
@@ -155,14 +156,15 @@ async fn open(mut settings: Settings) -> Result<(Starting, Listening, service::R
     let services = service::Restored::start(&settings, at.into_iter().chain(serves).collect()).await?;
     settings.services.initial = services.services();
     let node = bind(&settings, serves).await?;
+    let state = Http::new(at, &settings);
     let socket = socket_path::socket(&socket_path::folder(), node.name());
     let control = Listener::Unix(control::bind(&socket).await?, socket.clone());
-    let (router, routes) = startup::router();
-    let listeners = [Some(control), http.map(Listener::Tcp)].into_iter().flatten();
+    let (router, routes) = startup::router(&state.access);
+    let listeners = [Some(control), http.map(|socket| state.listener(socket))].into_iter().flatten();
     let servers = listeners.map(|at| Server::start(at, Arc::clone(&limit), router.clone(), SHUTDOWN_GRACE_PERIOD)).collect();
     Ok((
         node,
-        Listening { socket, http: at, forward, monitoring: metrics.map(Monitoring::start), servers, dns, routes },
+        Listening { socket, http: state, forward, monitoring: metrics.map(Monitoring::start), servers, dns, routes },
         services,
     ))
 }
@@ -184,7 +186,7 @@ async fn serve(
     let tags = tags::AgentTags::new(node.clone(), &loaded.settings, restored.tags).await;
     let keys = encryption::AgentKeys::start(node.clone(), &loaded.settings, restored.keys).await?;
     let services = service::Registry::start(&node, loaded.settings.data_dir.as_deref(), services).await;
-    let agent = Arc::new(Agent::new(node, options, loaded, log, (tags, keys), services, listening.http));
+    let agent = Arc::new(Agent::new(node, options, loaded, log, (tags, keys), services, listening.http.clone()));
     listening.routes.send_replace(Some(api::router(Arc::clone(&agent))));
     listening.monitoring.iter().for_each(|monitoring| monitoring.attach(&agent));
     listening.dns.iter().for_each(|dns| dns.attach(&agent));

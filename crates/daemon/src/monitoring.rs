@@ -28,7 +28,7 @@ impl Monitoring {
     /// Starts serving. Until [`attach`](Self::attach), the responses describe an agent that is alive but not ready.
     pub(super) fn start(listener: TcpListener) -> Monitoring {
         let loading = startup::probes().route("/metrics", get(async || metrics::response(metrics::while_starting())));
-        let (router, routes) = startup::delegate(loading, startup::PROBE_WAIT);
+        let (router, routes) = startup::delegate(guarded(loading), startup::PROBE_WAIT);
         // If file descriptors are scarce, most of them remain for the API and the peers.
         let limit = ConnectionLimit::new(MAX_CONNECTIONS.min(connections().div_ceil(4)));
         let router = router.layer(map_response(close_connection));

@@ -24,13 +24,14 @@ pub(crate) use address::{PORT, seed};
 pub use fault::Faults;
 pub(crate) use fault::{Fault, Invalid, Location, invalid, nearest};
 pub use flags::AgentOptions;
-pub(crate) use guard::Running;
+pub(crate) use guard::{Running, is_loopback};
 pub(crate) use read::log_filter;
 pub(crate) use setting::{Setting, Shape};
 pub(crate) use table::{ENCRYPT_MODES, MEMBERSHIPS, PROFILES, SETTINGS, word};
+pub use text::read_text;
 pub(crate) use value::{normalize_number, parse_duration};
 
-use crate::features::{FEATURES, aggregate, dns, events, ring, service};
+use crate::features::{FEATURES, access, aggregate, dns, events, ring, service};
 use crate::memory_limit::MemoryLimit;
 use anyhow::Result;
 use bruit::{Encrypt, KeyRing, Membership, Profile, Schema, StateConfig};
@@ -46,7 +47,7 @@ use tracing_subscriber::filter::Targets;
 const PREFIX: &str = "BRUIT_";
 const KEY_FILE: &str = "BRUIT_KEY_FILE";
 /// The variables with that prefix that are not agent settings.
-const NON_SETTING_VARIABLES: [&str; 2] = ["BRUIT_AGENT", "BRUIT_CONFIG"];
+const NON_SETTING_VARIABLES: [&str; 5] = ["BRUIT_AGENT", "BRUIT_CA_FILE", "BRUIT_CONFIG", "BRUIT_TOKEN", "BRUIT_TOKEN_FILE"];
 
 /// The parsed settings of an agent. [`SETTINGS`] documents each one and its default.
 #[derive(Clone, Debug, Default)]
@@ -70,6 +71,8 @@ pub(crate) struct Settings {
     pub(crate) data_dir: Option<PathBuf>,
     /// The TCP address on which the HTTP API is served in addition to the control socket.
     pub(crate) http: Option<String>,
+    /// The certificate and the tokens of that address.
+    pub(crate) access: access::AccessSettings,
     /// The TCP address on which only the metrics and the probes are served.
     pub(crate) metrics: Option<String>,
     pub(crate) log: LogFilter,
@@ -158,7 +161,7 @@ pub struct Loaded {
     pub(crate) values: Vec<(&'static Setting, Value)>,
     /// The origin of each tag.
     pub(crate) tags: BTreeMap<String, Origin>,
-    /// The origin of each schema and service, keyed by setting name and then by state key, gauge name or service name.
+    /// The origin of each schema, service and token, keyed by setting name and then by the name of its table.
     pub(crate) schemas: BTreeMap<(&'static str, String), Origin>,
     /// Likely mistakes that do not prevent the agent from starting.
     pub(crate) warnings: Vec<Fault>,
@@ -194,7 +197,11 @@ impl Loaded {
         if key.name == "key_file" && self.settings.key_ids() != other.settings.key_ids() {
             return false;
         }
+        if key.name == "tls_cert" && self.settings.access.certificate != other.settings.access.certificate {
+            return false;
+        }
         match key.shape {
+            Shape::Tokens => self.settings.access.tokens == other.settings.access.tokens,
             Shape::Table => self.settings.tags == other.settings.tags,
             Shape::Schemas => self.settings.schemas(key) == other.settings.schemas(key),
             Shape::Services => self.settings.services.configured == other.settings.services.configured,
@@ -239,6 +246,9 @@ fn load_with(options: &AgentOptions, running: Option<&Running>, variables: Vec<(
         None => {}
     }
     let values: Vec<_> = SETTINGS.iter().filter_map(|key| effective.remove(key.name)).collect();
+    if let Err(fault) = settings.access.complete(&values, running.map(|running| &running.access)) {
+        faults.add(fault);
+    }
     warnings.extend(FEATURES.iter().flat_map(|feature| (feature.warnings)(&settings, &values)));
     FEATURES.iter().flat_map(|feature| (feature.errors)(&settings, &values)).for_each(|fault| faults.add(fault));
     startable::conflicts(&settings, &values).into_iter().for_each(|fault| faults.add(fault));
@@ -301,7 +311,7 @@ fn environment(all: impl Iterator<Item = (String, OsString)>, faults: &mut Fault
         let text = text.to_string_lossy().into_owned();
         let texts = match key.shape {
             Shape::Text | Shape::Word | Shape::Number => vec![text],
-            Shape::List | Shape::Table | Shape::Schemas | Shape::Services => {
+            Shape::List | Shape::Table | Shape::Schemas | Shape::Services | Shape::Tokens => {
                 text.split(',').map(str::trim).filter(|t| !t.is_empty()).map(str::to_owned).collect()
             }
         };

@@ -7,7 +7,9 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{any, get};
 use bruit::Starting;
-use bruit_http::{Problem, STARTING, guarded};
+use bruit_api::access::Requirement;
+use bruit_http::{AccessControl, Problem, STARTING, guarded};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::Runtime;
 use tokio::sync::{oneshot, watch};
@@ -26,9 +28,10 @@ type Started = watch::Receiver<Option<Router>>;
 
 /// Returns a router that handles health probes itself until the agent's routes are sent, and then delegates every request to
 /// them. Other requests wait for the routes, so a client that connects early gets the same response as one that connects later.
-pub(super) fn router() -> (Router, watch::Sender<Option<Router>>) {
+pub(super) fn router(access: &Arc<AccessControl>) -> (Router, watch::Sender<Option<Router>>) {
     let starting = async || Problem::new(StatusCode::SERVICE_UNAVAILABLE, STARTING, LOADING);
-    delegate(probes().route("/{*path}", any(starting)).route("/", any(starting)), REQUEST_WAIT)
+    let loading = guarded(probes().route("/{*path}", any(starting)).route("/", any(starting)));
+    delegate(access.protect(loading, |_, _| Some(Requirement::Public)), REQUEST_WAIT)
 }
 
 /// Returns the probes of an agent that is starting.
@@ -41,7 +44,7 @@ pub(super) fn probes() -> Router {
 /// Returns a router that delegates to the routes that are sent. A request that has waited `wait` for them goes to `loading`.
 pub(super) fn delegate(loading: Router, wait: Duration) -> (Router, watch::Sender<Option<Router>>) {
     let (routes, started) = watch::channel(None);
-    (Router::new().fallback(dispatch).with_state((started, guarded(loading), wait)), routes)
+    (Router::new().fallback(dispatch).with_state((started, loading, wait)), routes)
 }
 
 async fn dispatch(State((mut started, loading, wait)): State<(Started, Router, Duration)>, request: Request) -> Response {
@@ -73,7 +76,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_request_that_arrives_early_is_answered_once_the_agent_has_started() {
-        let (mut router, routes) = router();
+        let (mut router, routes) = router(&Arc::default());
         let mut answer = std::pin::pin!(router.call(Request::get("/v1/info").body(Body::empty()).unwrap()));
         assert!(answer.as_mut().now_or_never().is_none());
         routes.send_replace(Some(Router::new().route("/v1/info", get(async || StatusCode::ACCEPTED))));

@@ -1,18 +1,23 @@
 //! Identifies the client of a connection and authorises its requests.
 
-use super::problem::Problem;
+use super::problem::{Problem, abridge};
+use super::token::Token;
 use axum::http::{Method, StatusCode, header, request::Parts};
+use bruit_api::access::Scope;
 use std::fmt;
 use std::fs::Metadata;
 use std::net::{IpAddr, SocketAddr};
 use std::os::unix::fs::MetadataExt;
+use std::sync::Arc;
 use tokio::net::unix::UCred;
 
 /// The file mode bit that grants write permission to other users.
 const OTHERS_WRITE: u32 = 0o002;
+const HTTP: &str = "http://";
+const HTTPS: &str = "https://";
 
 /// The client at the other end of a connection.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub enum Caller {
     /// A local process connected to the control socket.
     Process {
@@ -23,12 +28,26 @@ pub enum Caller {
         /// Whether the process is allowed to use the socket.
         trusted: bool,
     },
-    /// A client connected over TCP.
+    /// A client connected over TCP to a server that requires no token.
     Network {
         /// The client's address.
         at: SocketAddr,
         /// Whether the listener is bound to a loopback address.
         loopback: bool,
+        /// Whether the connection uses TLS.
+        tls: bool,
+    },
+    /// A client without a valid token, on a server that requires one.
+    Anonymous {
+        /// The client's address.
+        at: SocketAddr,
+    },
+    /// A client with a valid token.
+    Token {
+        /// The client's address.
+        at: SocketAddr,
+        /// The token.
+        token: Arc<Token>,
     },
 }
 
@@ -41,41 +60,95 @@ impl Caller {
         Caller::Process { user: credentials.uid(), pid: credentials.pid(), trusted }
     }
 
-    /// Returns whether this caller may make changes. Each request is still subject to the checks of its origin.
+    /// Returns whether this caller may make any changes. Each request is still subject to the checks of its origin and scope.
     pub fn may_write(&self) -> bool {
-        matches!(self, Caller::Process { trusted: true, .. } | Caller::Network { loopback: true, .. })
+        match self.scopes() {
+            Some(scopes) => scopes.iter().any(|scope| *scope != Scope::Read),
+            None => matches!(self, Caller::Process { trusted: true, .. } | Caller::Network { loopback: true, .. }),
+        }
     }
 
-    /// Checks that this caller is allowed to make `request`.
-    pub(super) fn authorize(&self, request: &Parts) -> Result<(), Problem> {
+    /// Returns the caller's scopes, or `None` if it needs no token.
+    pub fn scopes(&self) -> Option<&[Scope]> {
         match self {
-            Caller::Process { trusted: true, .. } => Ok(()),
-            Caller::Process { user, .. } => {
+            Caller::Process { .. } | Caller::Network { .. } => None,
+            Caller::Anonymous { .. } => Some(&[]),
+            Caller::Token { token, .. } => Some(&token.scopes),
+        }
+    }
+
+    /// Returns whether the caller has `scope` or needs no token.
+    pub fn has(&self, scope: &Scope) -> bool {
+        self.scopes().is_none_or(|scopes| scopes.iter().any(|held| held.includes(scope)))
+    }
+
+    /// Checks a scope that depends on the contents of a request.
+    ///
+    /// # Errors
+    /// Returns a 403 problem that names the scope.
+    pub fn require(&self, scope: &Scope) -> Result<(), Problem> {
+        if self.has(scope) {
+            return Ok(());
+        }
+        let held: Vec<String> = self.scopes().into_iter().flatten().map(|scope| format!("`{scope}`")).collect();
+        let (who, needed, held) = (self.identity(), scope.to_string(), held.join(", "));
+        let detail = format!("{who} lacks the scope `{}`; it has {}", abridge(&needed).escape_debug(), abridge(&held));
+        Err(Problem::new(StatusCode::FORBIDDEN, "missing-scope", detail))
+    }
+
+    /// Checks that the caller may write the key `key`, or all keys that start with it.
+    ///
+    /// # Errors
+    /// Returns a 403 problem that names the scope.
+    pub fn require_key(&self, key: &str) -> Result<(), Problem> {
+        self.require(&Scope::WriteKv(key.into()))
+    }
+
+    /// Refuses changes on a listener that is read-only because it has no tokens.
+    pub(super) fn check_method(&self, method: &Method) -> Result<(), Problem> {
+        if matches!(self, Caller::Network { loopback: false, .. }) && !is_read(method) {
+            let detail =
+                "the API is read-only on a non-loopback address; use the control socket to make changes, or configure tokens";
+            return Err(Problem::new(StatusCode::FORBIDDEN, "read-only", detail));
+        }
+        Ok(())
+    }
+
+    /// Checks everything about `request` except its scope.
+    pub(super) fn authorize(&self, request: &Parts) -> Result<(), Problem> {
+        self.check_method(&request.method)?;
+        let is_foreign_write = |schemes: &[&str]| !is_read(&request.method) && is_cross_origin(request, schemes);
+        let foreign_page = |detail| Err(Problem::new(StatusCode::FORBIDDEN, "foreign-page", detail));
+        match self {
+            Caller::Process { trusted: false, user, .. } => {
                 let detail = format!("user {user} is not allowed to use this agent's control socket");
                 Err(Problem::new(StatusCode::FORBIDDEN, "denied", detail))
             }
-            Caller::Network { loopback, .. } => {
-                let is_read = [Method::GET, Method::HEAD].contains(&request.method);
-                if !is_read && !self.may_write() {
-                    let detail = "the API is read-only on a non-loopback address; use the control socket to make changes";
-                    return Err(Problem::new(StatusCode::FORBIDDEN, "read-only", detail));
-                }
-                // A web page from another origin must not modify this agent (CSRF), or read from it through DNS rebinding.
-                if *loopback && (!has_literal_host(request) || (!is_read && is_cross_origin(request))) {
-                    let detail = "the Host header must be an IP address or localhost, and cross-origin writes are not allowed";
-                    return Err(Problem::new(StatusCode::FORBIDDEN, "foreign-page", detail));
-                }
-                Ok(())
+            // A web page from another origin must not modify this agent (CSRF), or read from it through DNS rebinding.
+            Caller::Network { loopback: true, tls, .. }
+                if !has_literal_host(request) || is_foreign_write(if *tls { &[HTTPS] } else { &[HTTP] }) =>
+            {
+                foreign_page("the Host header must be an IP address or localhost, and cross-origin writes are not allowed")
             }
+            // A rebound page has no token, so any host name will do. A local proxy may have terminated TLS.
+            Caller::Token { .. } | Caller::Anonymous { .. } if is_foreign_write(&[HTTP, HTTPS]) => {
+                foreign_page("cross-origin writes are not allowed")
+            }
+            _ => Ok(()),
         }
     }
 }
 
-/// Returns whether the request comes from a web page that this server did not serve.
-fn is_cross_origin(request: &Parts) -> bool {
+fn is_read(method: &Method) -> bool {
+    [Method::GET, Method::HEAD].contains(method)
+}
+
+/// Returns whether the request comes from a web page that this server did not serve with one of `schemes`.
+fn is_cross_origin(request: &Parts, schemes: &[&str]) -> bool {
+    let Some(origin) = request.headers.get(header::ORIGIN) else { return false };
     let host = request.headers.get(header::HOST).map_or(&b""[..], |host| host.as_bytes());
     let is_host = |at: &[u8]| at.eq_ignore_ascii_case(host);
-    request.headers.get(header::ORIGIN).is_some_and(|origin| !origin.as_bytes().strip_prefix(b"http://").is_some_and(is_host))
+    !schemes.iter().any(|scheme| origin.as_bytes().strip_prefix(scheme.as_bytes()).is_some_and(is_host))
 }
 
 /// Returns whether the `Host` header is an IP address or `localhost`, neither of which DNS can rebind.
@@ -105,7 +178,8 @@ impl Caller {
     pub fn identity(&self) -> String {
         match self {
             Caller::Process { user, .. } => format!("user {user}"),
-            Caller::Network { at, .. } => at.ip().to_string(),
+            Caller::Network { at, .. } | Caller::Anonymous { at } => at.ip().to_string(),
+            Caller::Token { token, .. } => format!("token {}", token.name),
         }
     }
 }
@@ -115,7 +189,8 @@ impl fmt::Display for Caller {
         match self {
             Caller::Process { user, pid: Some(pid), .. } => write!(f, "user {user}, process {pid}"),
             Caller::Process { user, pid: None, .. } => write!(f, "user {user}"),
-            Caller::Network { at, .. } => at.fmt(f),
+            Caller::Network { at, .. } | Caller::Anonymous { at } => at.fmt(f),
+            Caller::Token { at, token } => write!(f, "token {}, {at}", token.name),
         }
     }
 }
@@ -125,7 +200,7 @@ mod tests {
     use super::*;
     use axum::http::Request;
 
-    fn is_allowed(caller: Caller, method: &str, headers: &[(&str, &str)]) -> bool {
+    fn is_allowed(caller: &Caller, method: &str, headers: &[(&str, &str)]) -> bool {
         let mut request = Request::builder().method(method);
         for (name, value) in headers {
             request = request.header(*name, *value);
@@ -136,7 +211,8 @@ mod tests {
     #[test]
     fn only_loopback_listeners_accept_writes() {
         let at = "10.0.0.1:5".parse().expect("an address");
-        let (remote, local) = (Caller::Network { at, loopback: false }, Caller::Network { at, loopback: true });
+        let (remote, local) =
+            (&Caller::Network { at, loopback: false, tls: false }, &Caller::Network { at, loopback: true, tls: false });
         let host = ("host", "127.0.0.1:8080");
         assert!(is_allowed(remote, "GET", &[("host", "web-1.example.org")]));
         for method in ["POST", "PUT", "PATCH", "DELETE"] {
@@ -146,7 +222,7 @@ mod tests {
 
     #[test]
     fn cross_origin_and_rebound_requests_are_rejected() {
-        let local = Caller::Network { at: "127.0.0.1:5".parse().expect("an address"), loopback: true };
+        let local = &Caller::Network { at: "127.0.0.1:5".parse().expect("an address"), loopback: true, tls: false };
         for (origin, allowed) in [
             ("https://example.org", false),
             ("http://127.0.0.1:2", false),
@@ -165,8 +241,26 @@ mod tests {
     }
 
     #[test]
+    fn origin_is_checked_over_tls_and_host_names_need_a_token() {
+        let at = "127.0.0.1:5".parse().expect("an address");
+        let token = Arc::new(Token { name: "ci".into(), hash: crate::TokenHash::of(b"x"), scopes: vec![Scope::Admin] });
+        let (open, with_token) = (&Caller::Network { at, loopback: true, tls: true }, &Caller::Token { at, token });
+        for (host, origin, expected) in [
+            ("127.0.0.1:1", "https://127.0.0.1:1", [true, true]),
+            ("127.0.0.1:1", "http://127.0.0.1:1", [false, true]),
+            ("a.example.org", "https://a.example.org", [false, true]),
+            ("a.example.org", "https://b.example.org", [false, false]),
+        ] {
+            assert_eq!(
+                [open, with_token].map(|caller| is_allowed(caller, "POST", &[("host", host), ("origin", origin)])),
+                expected
+            );
+        }
+    }
+
+    #[test]
     fn untrusted_process_is_denied_on_the_socket() {
-        assert!(!is_allowed(Caller::Process { user: 7, pid: None, trusted: false }, "GET", &[]));
-        assert!(is_allowed(Caller::Process { user: 7, pid: None, trusted: true }, "POST", &[]));
+        assert!(!is_allowed(&Caller::Process { user: 7, pid: None, trusted: false }, "GET", &[]));
+        assert!(is_allowed(&Caller::Process { user: 7, pid: None, trusted: true }, "POST", &[]));
     }
 }

@@ -1,6 +1,7 @@
 //! HTTP server code shared by the agent, the demo and the lab: a [`Server`] with a connection limit, common middleware
-//! ([`guarded`]), error responses ([`Problem`]), and static [`Files`] embedded in the binary.
+//! ([`guarded`]), TLS and tokens ([`AccessControl`]), error responses ([`Problem`]), and static [`Files`] embedded in the binary.
 
+mod access;
 mod caller;
 mod connection_limit;
 mod descriptors;
@@ -10,7 +11,10 @@ mod overload;
 mod problem;
 mod router;
 mod server;
+mod tls;
+mod token;
 
+pub use access::AccessControl;
 pub use caller::Caller;
 pub use connection_limit::{ConnectionLimit, Permit, RequestGuard};
 pub use descriptors::{connections, raise_descriptors};
@@ -19,3 +23,5 @@ pub use files::Files;
 pub use problem::{JsonResult, NOT_SAFE, Problem, STARTING, abridge};
 pub use router::{MAX_BODY, Routes, guarded, router};
 pub use server::{Listener, SHUTDOWN_GRACE_PERIOD, Server};
+pub use tls::{BadCertificate, Certificate, crypto_provider, pem_certificates, validity};
+pub use token::{Token, TokenHash};

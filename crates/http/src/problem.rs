@@ -18,6 +18,9 @@ pub const NOT_SAFE: &str = "not-safe";
 /// The problem code for an agent that is still loading its data directory.
 pub const STARTING: &str = "starting";
 
+/// The problem code for plain HTTP where TLS is needed.
+pub(super) const TLS_REQUIRED: &str = "tls-required";
+
 const REFUSED_NUMBER: &str = "refused-number";
 
 /// The number of characters that [`abridge`] keeps at each end of a text.
@@ -96,6 +99,9 @@ impl IntoResponse for Problem {
         let mut response = (status, [(header::CONTENT_TYPE, kind)], axum::Json(body)).into_response();
         if status == StatusCode::TOO_MANY_REQUESTS || [NOT_WHOLE, STARTING].contains(&code) {
             response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
+        }
+        if status == StatusCode::UNAUTHORIZED {
+            response.headers_mut().insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer realm=\"bruit\""));
         }
         response
     }

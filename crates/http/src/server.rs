@@ -5,6 +5,7 @@ use super::connection_limit::{ConnectionLimit, Permit, RequestGuard};
 use super::descriptors::connections;
 use super::overload::Refusals;
 use super::router::guarded;
+use super::tls::{Accepted, Certificate, plaintext_refusal};
 use axum::Router;
 use axum::body::Body;
 use axum::http::{Request, Response};
@@ -27,10 +28,12 @@ use tokio::sync::{Notify, oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 use tokio_io_timeout::TimeoutStream;
-use tracing::warn;
+use tracing::{debug, warn};
 
 /// A connection is closed if the headers of its next request do not arrive within this time.
 const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(10);
+/// A connection is closed if its TLS handshake takes longer than this.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// A connection is closed if the client reads nothing for this long.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The size of hyper's read and write buffers for one connection, in bytes.
@@ -60,6 +63,8 @@ pub enum Listener {
     Unix(UnixListener, PathBuf),
     /// A TCP socket.
     Tcp(TcpListener),
+    /// A TCP socket that serves TLS while the channel holds a certificate. Each new connection uses the latest one.
+    Tls(TcpListener, watch::Receiver<Option<Certificate>>),
 }
 
 /// The byte stream of a connection, over either transport.
@@ -75,16 +80,20 @@ impl Listener {
                 let _ = SockRef::from(&stream).set_send_buffer_size(SEND_BUFFER_SIZE);
                 (Box::new(stream), caller)
             }
-            Listener::Tcp(listener) => {
+            Listener::Tcp(listener) | Listener::Tls(listener, _) => {
                 let (stream, at) = listener.accept().await?;
                 if purpose == Purpose::Api {
                     let _ = limit_unsent(&stream);
                 }
                 stream.set_nodelay(true)?;
                 let loopback = listener.local_addr()?.ip().to_canonical().is_loopback();
-                (Box::new(stream), Caller::Network { at, loopback })
+                (Box::new(stream), Caller::Network { at, loopback, tls: false })
             }
         })
+    }
+
+    fn certificate(&self) -> Option<Certificate> {
+        if let Listener::Tls(_, certificate) = self { certificate.borrow().clone() } else { None }
     }
 }
 
@@ -187,16 +196,44 @@ async fn serve(
             () = sleep(SHUTDOWN_GRACE_PERIOD), if draining => break,
             _ = &mut stop_signal, if !draining => break,
         };
-        match permit {
-            Some(permit) => {
-                _ = tokio::spawn(handle_connection(stream, caller, permit, router.clone(), shutdown.subscribe(), purpose))
+        let (router, shutdown) = (router.clone(), shutdown.subscribe());
+        match (permit, listener.certificate()) {
+            (Some(permit), Some(certificate)) => {
+                _ = tokio::spawn(handle_tls(certificate, stream, caller, permit, router, shutdown))
             }
-            None => refusals.refuse(stream).await,
+            (Some(permit), None) => _ = tokio::spawn(handle_connection(stream, caller, permit, router, shutdown, purpose)),
+            (None, _) => refusals.refuse(stream).await,
         }
     }
     drop(listener);
     shutdown.send_replace(());
     let _ = timeout(grace_period, shutdown.closed()).await;
+}
+
+/// Performs the handshake and serves the connection. It is idle until its first request, so a stalled one can be evicted.
+async fn handle_tls(
+    certificate: Certificate,
+    stream: Box<dyn Io>,
+    mut caller: Caller,
+    permit: Arc<Permit>,
+    router: Router,
+    shutdown: watch::Receiver<()>,
+) {
+    let accepted = tokio::select! {
+        accepted = timeout(HANDSHAKE_TIMEOUT, certificate.accept(stream, BUFFER_SIZE)) => accepted,
+        () = permit.evicted() => return,
+    };
+    let (stream, router) = match accepted.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+        Ok(Accepted::Tls(stream)) => {
+            if let Caller::Network { tls, .. } = &mut caller {
+                *tls = true;
+            }
+            (stream, router)
+        }
+        Ok(Accepted::Plaintext(stream)) => (stream, plaintext_refusal()),
+        Err(error) => return debug!(target: "bruit::agent::server", %error, by = %caller, "TLS handshake failed"),
+    };
+    handle_connection(stream, caller, permit, router, shutdown, Purpose::Api).await;
 }
 
 /// Serves one connection until it closes, fails or is evicted.
@@ -221,7 +258,7 @@ async fn handle_connection(
         // A tunnel keeps its request's extensions, and so the connection's permit.
         request.extensions_mut().insert(Arc::clone(&guard));
         request_seen.notify_one();
-        request.extensions_mut().insert(caller);
+        request.extensions_mut().insert(caller.clone());
         let response = router.call(request);
         async move { response.await.map(|response: Response<Body>| response.map(|body| GuardedBody { body, _guard: guard })) }
     });

@@ -3,13 +3,14 @@
 use super::convert::{self, status, unix_ms};
 use super::{Observer, Watched, lock, packets};
 use crate::rounded;
-use axum::Json;
 use axum::extract::State;
+use axum::{Extension, Json};
 use bruit::proto::{Protocol, Time};
 use bruit::stacks::beside;
 use bruit::{Full, Node, PeerId, Record, Status};
+use bruit_api::access::Scope;
 use bruit_api::observer::{self as api, NodeDetails, Picture, PictureNode, Timer};
-use bruit_http::{JsonResult, Path};
+use bruit_http::{Caller, JsonResult, Path};
 use futures_util::future::join_all;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -140,17 +141,26 @@ fn nodes(watched: &[Watched], views: &[Option<View>]) -> Vec<PictureNode> {
     own.chain(others).collect()
 }
 
-/// Returns the details of one watched node: its members, timers, store sizes and recent packets.
-pub(super) async fn node(State(observer): State<Observer>, Path(name): Path<String>) -> JsonResult<NodeDetails> {
+/// Returns the details of one watched node: its members, timers, store sizes and recent packets. Packets may hold
+/// the direct messages and queries of other members, so a token needs `admin` for them.
+pub(super) async fn node(
+    State(observer): State<Observer>,
+    Extension(caller): Extension<Caller>,
+    Path(name): Path<String>,
+) -> JsonResult<NodeDetails> {
     let node = observer.node(Some(&name))?;
-    observer.lease(&name);
+    let mut packets = Vec::new();
+    if caller.has(&Scope::Admin) {
+        observer.lease(&name);
+        packets = packets::recent_decoded(&node).await;
+    }
     let (members, now) = (node.members().await?, node.now());
     let mut view: Vec<_> = members.iter().map(|m| convert::member(m, now)).collect();
     view.sort_by(|a, b| a.name.cmp(&b.name));
     let (health, queue) = node.handle().inspect(|full| (full.swim().health(), store_sizes(full))).await?;
     let timers = node.handle().timers().await?;
     let timers = timers.iter().map(|(name, left)| Timer { name: timer_name(name), in_ms: left.as_millis() as u64 }).collect();
-    Ok(Json(NodeDetails { name, health, view, timers, queue, packets: packets::recent_decoded(&node).await }))
+    Ok(Json(NodeDetails { name, health, view, timers, queue, packets }))
 }
 
 /// Returns the number of events, history entries and endpoints that the node stores.

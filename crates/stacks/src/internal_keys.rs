@@ -49,6 +49,11 @@ impl Full {
         current.into_iter().chain(value).any(|value| is_announcement(key, value))
     }
 
+    /// Returns the key of the key-value store that holds a shared key of endpoint state.
+    pub fn shared_key_in_kv(key: &Key) -> String {
+        path::encode(key)
+    }
+
     /// Returns whether a key of the key-value store holds an internal key of endpoint state.
     pub fn is_reserved_in_kv(key: &str) -> bool {
         path::decode(key).is_some_and(|key| is_claim(&key))

@@ -57,7 +57,7 @@ pub(crate) struct HandleOptions {
     /// The number of events and queries that may wait for a handler. Further ones are dropped and logged.
     #[arg(long, value_name = "N", default_value_t = 4096, value_parser = value_parser!(u32).range(1..=i64::from(MAX_QUEUE)))]
     pub(crate) queue: u32,
-    /// Run even if the agent accepts plaintext gossip beyond loopback, or writes on its --http address.
+    /// Run even if the agent accepts plaintext gossip beyond loopback, or writes without a token on its --http address.
     #[arg(long)]
     pub(crate) allow_unauthenticated: bool,
 }

@@ -4,7 +4,7 @@ use clap::Command;
 
 /// The heading and the commands of each group, in display order. The summaries come from the commands' own definitions.
 const GROUPS: &[(&str, &[&str])] = &[
-    ("Agent commands", &["agent", "wait", "info", "health", "reload", "log", "config", "keys"]),
+    ("Agent commands", &["agent", "wait", "info", "health", "reload", "log", "config", "keys", "tokens"]),
     ("Membership commands", &["members", "peers", "join", "leave", "force-leave", "tags"]),
     ("Data commands", &["kv", "state", "event", "agg", "ring", "service"]),
     ("Automation commands", &["watch", "handle", "query"]),

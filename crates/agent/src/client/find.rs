@@ -2,8 +2,8 @@
 //!
 //! A socket directory that the user cannot read may still contain an agent, so it is reported as denied, not as empty.
 
-use super::Failure;
 use super::http::{LIVENESS_TIMEOUT, Socket, with_timeout};
+use super::{Failure, credentials, tls};
 use bruit_daemon::socket_path;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -19,6 +19,7 @@ pub(super) async fn agent(which: Option<&str>) -> Result<Socket, Failure> {
         Some(url) if url.contains("://") => {
             match parse_url(url).map_err(|why| Failure::new(Failure::USAGE, format!("--agent {url}: {why}")))? {
                 Target::Tcp(address) => connect_tcp(&address).await,
+                Target::Tls(address) => connect_tls(&address).await,
                 Target::Unix(path) => connect(path).await,
             }
         }
@@ -42,19 +43,25 @@ pub(super) async fn agent(which: Option<&str>) -> Result<Socket, Failure> {
 enum Target<'a> {
     /// `host:port`.
     Tcp(String),
+    /// `host:port`, with TLS.
+    Tls(String),
     Unix(&'a Path),
 }
 
 fn parse_url(url: &str) -> Result<Target<'_>, &'static str> {
-    const EXPECTED: &str = "expected http://HOST:PORT without a user, path or query, or unix://PATH";
+    const EXPECTED: &str = "expected http://HOST:PORT or https://HOST:PORT without a user, path or query, or unix://PATH";
     let (scheme, rest) = url.split_once("://").ok_or(EXPECTED)?;
     let authority = rest.trim_end_matches('/');
+    let address = |default_port: u16| match authority {
+        _ if authority.is_empty() || authority.contains(['/', '?', '#', '@']) => Err(EXPECTED),
+        _ if is_address(authority) => Ok(authority.to_owned()),
+        _ if !authority.contains(':') || authority.ends_with(']') => Ok(format!("{authority}:{default_port}")),
+        _ => Err(EXPECTED),
+    };
     match scheme.to_ascii_lowercase().as_str() {
         "unix" if !rest.is_empty() => Ok(Target::Unix(Path::new(rest))),
-        "https" => Err("an agent does not serve TLS: use http://HOST:PORT"),
-        "http" if authority.is_empty() || authority.contains(['/', '?', '#', '@']) => Err(EXPECTED),
-        "http" if is_address(authority) => Ok(Target::Tcp(authority.into())),
-        "http" if !authority.contains(':') || authority.ends_with(']') => Ok(Target::Tcp(format!("{authority}:80"))),
+        "http" => address(80).map(Target::Tcp),
+        "https" => address(443).map(Target::Tls),
         _ => Err(EXPECTED),
     }
 }
@@ -131,9 +138,30 @@ async fn connect(path: &Path) -> Result<Socket, Failure> {
 }
 
 async fn connect_tcp(address: &str) -> Result<Socket, Failure> {
+    let authorization = credentials::authorization()?;
+    let stream = open_tcp(address).await?;
+    // A name may resolve to any address, so the connection itself is checked.
+    let peer = stream.peer_addr().map_err(|e| connect_failure(address, &e))?;
+    if authorization.is_some() && !peer.ip().to_canonical().is_loopback() {
+        let text =
+            format!("refusing to send the token to {address} without TLS: use --agent https://{address}, or unset the token");
+        return Err(Failure::permanent(Failure::DENIED, text));
+    }
+    Ok(Socket::new(address, address, stream).with_authorization(authorization))
+}
+
+async fn connect_tls(address: &str) -> Result<Socket, Failure> {
+    let authorization = credentials::authorization()?;
+    let (endpoint, stream) = (format!("https://{address}"), open_tcp(address).await?);
+    // Otherwise the first request would wait for the delayed ACK of the handshake.
+    stream.set_nodelay(true).map_err(|e| connect_failure(address, &e))?;
+    let stream = with_timeout(LIVENESS_TIMEOUT, &endpoint, "the request was not sent", tls::connect(address, stream)).await?;
+    Ok(Socket::new(&endpoint, address, stream).with_authorization(authorization))
+}
+
+async fn open_tcp(address: &str) -> Result<TcpStream, Failure> {
     let stream = async { TcpStream::connect(address).await.map_err(|e| connect_failure(address, &e)) };
-    let stream = with_timeout(LIVENESS_TIMEOUT, address, "the request was not sent", stream).await?;
-    Ok(Socket::new(address, address, stream))
+    with_timeout(LIVENESS_TIMEOUT, address, "the request was not sent", stream).await
 }
 
 /// Returns the failure for a socket directory that cannot be read.
@@ -166,8 +194,9 @@ mod tests {
         {
             assert_eq!(parse_url(url), Ok(Target::Tcp(address.into())));
         }
+        assert_eq!(parse_url("https://a"), Ok(Target::Tls("a:443".into())));
         assert_eq!(parse_url("unix:///run/a.sock"), Ok(Target::Unix(Path::new("/run/a.sock"))));
-        for url in ["https://a:1", "http://", "http://a:x", "http://a:1/v1", "http://u@a:1", "ftp://a:1", "unix://"] {
+        for url in ["https://", "http://", "http://a:x", "http://a:1/v1", "http://u@a:1", "ftp://a:1", "unix://"] {
             assert!(parse_url(url).is_err(), "{url}");
         }
     }

@@ -2,10 +2,12 @@
 
 use super::{Failure, HEALTH_PATH, Request};
 use crate::client::AGENT_STOPPED;
+use bruit_api::access::STREAM_DENIED;
 use bruit_api::problem::{ProblemCode, ProblemDetails};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::{Bytes, Incoming};
 use hyper::client::conn::http1::{self, SendRequest};
+use hyper::header::HeaderValue;
 use hyper::{Response, header};
 use hyper_util::rt::TokioIo;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -32,6 +34,7 @@ pub(super) struct Socket {
     /// The agent's address or socket path, for error messages.
     endpoint: String,
     host: String,
+    authorization: Option<HeaderValue>,
     stream: Box<dyn Io>,
 }
 
@@ -83,7 +86,12 @@ pub(super) fn decode<T: DeserializeOwned>(body: &Value) -> Result<T, Failure> {
 
 impl Socket {
     pub(super) fn new(endpoint: &str, host: &str, stream: impl Io + 'static) -> Socket {
-        Socket { endpoint: endpoint.into(), host: host.into(), stream: Box::new(stream) }
+        Socket { endpoint: endpoint.into(), host: host.into(), authorization: None, stream: Box::new(stream) }
+    }
+
+    /// Sets the `Authorization` header of all requests.
+    pub(super) fn with_authorization(self, authorization: Option<HeaderValue>) -> Socket {
+        Socket { authorization, ..self }
     }
 
     /// Returns the agent's socket path or address, in a form that `--agent` accepts.
@@ -117,10 +125,10 @@ impl Socket {
 
     /// Returns a connection for requests that do no harm if a stalled agent applies them late.
     pub(super) async fn into_connection(self) -> Result<Connection, Failure> {
-        let Socket { endpoint, host, stream } = self;
+        let Socket { endpoint, host, authorization, stream } = self;
         let (sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(|e| broken(&endpoint, &e))?;
         tokio::spawn(connection);
-        Ok(Connection { endpoint, host, sender })
+        Ok(Connection { endpoint, host, authorization, sender })
     }
 
     /// Checks liveness first: a stalled agent would otherwise apply a request later, after the command has reported failure.
@@ -136,6 +144,7 @@ impl Socket {
 pub(super) struct Connection {
     endpoint: String,
     host: String,
+    authorization: Option<HeaderValue>,
     sender: SendRequest<Full<Bytes>>,
 }
 
@@ -165,6 +174,9 @@ impl Connection {
         let mut builder = hyper::Request::builder();
         if let Some(id) = last_event_id {
             builder = builder.header("last-event-id", id);
+        }
+        if let Some(authorization) = &self.authorization {
+            builder = builder.header(header::AUTHORIZATION, authorization);
         }
         let request = builder
             .method(request.method)
@@ -222,6 +234,10 @@ impl EventStream {
             if let Some(end) = self.buffer[self.scanned..].windows(2).position(|w| w == b"\n\n") {
                 let event: Vec<u8> = self.buffer.drain(..self.scanned + end + 2).collect();
                 self.scanned = 0;
+                if let Some(reason) = field(&event, STREAM_DENIED) {
+                    let text = format!("the agent has ended the stream: {}", super::print::sanitize(reason));
+                    return Err(Failure::permanent(Failure::DENIED, text));
+                }
                 if let Some(id) = field(&event, "id:") {
                     self.last_id = Some(id.to_owned());
                 }

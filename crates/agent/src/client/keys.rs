@@ -93,7 +93,7 @@ async fn take_step(
     options: &RotateOptions,
 ) -> Result<RotationStep, Failure> {
     let reply = connection.request(&Request::with_body("POST", "/v1/keys/rotation", next)).await;
-    let reply = reply.map_err(|Failure { code, text }| {
+    let reply = reply.map_err(|Failure { code, text, .. }| {
         Failure::new(code, format!("{text}; run this command again, on any member, to continue the rotation"))
     })?;
     match (&options.out, &next.key) {

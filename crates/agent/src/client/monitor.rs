@@ -31,14 +31,14 @@ pub(super) async fn run(
             outcome => return outcome,
         };
         let Some(id) = events.last_id.take().filter(|id| Some(id) != resumed_after.as_ref()) else { return Err(broken) };
-        let Some(resumed) = resume(&endpoint, &id).await else { return Err(broken) };
+        let resumed = resume(&endpoint, &id).await.map_err(|failure| if failure.is_permanent { failure } else { broken })?;
         (events, resumed_after) = (resumed, Some(id));
     }
 }
 
-/// Reopens the event stream after an id. Returns `None` if the agent has stopped.
-async fn resume(endpoint: &str, id: &str) -> Option<EventStream> {
-    find::agent(Some(endpoint)).await.ok()?.stream("/v1/stream", Some(id)).await.ok()
+/// Reopens the event stream after an id.
+async fn resume(endpoint: &str, id: &str) -> Result<EventStream, Failure> {
+    find::agent(Some(endpoint)).await?.stream("/v1/stream", Some(id)).await
 }
 
 /// The cursor is saved after each line, so that a line that could not be written is printed by the next run.

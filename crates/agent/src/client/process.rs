@@ -3,7 +3,7 @@
 //! A command runs without a shell, in a process group of its own. A run is over when that process exits. Processes that it leaves
 //! behind keep running, because starting a service is a common thing to do, but nothing waits for them.
 
-use super::Failure;
+use super::{Failure, credentials};
 use rustix::process::{Pid, Signal, kill_process_group, test_kill_process_group};
 use std::ffi::OsString;
 use std::fmt;
@@ -88,6 +88,8 @@ impl Invocation<'_> {
         command.args(&self.command[1..]).envs(self.environment.iter().cloned());
         // Both lead to the agent's key.
         command.env_remove("BRUIT_KEY_FILE").env_remove("BRUIT_CONFIG");
+        // A command that prints its environment must not reveal the token.
+        command.env_remove(credentials::TOKEN).envs(credentials::environment());
         command.stdin(Stdio::piped()).process_group(0);
         let Some(limit) = self.capture else { return Ok((command.spawn()?, None)) };
         // One pipe for both streams preserves their order.

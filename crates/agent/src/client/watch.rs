@@ -71,7 +71,7 @@ pub(super) async fn run(command: &WatchCommand, agent: Option<&str>) -> Result<E
     }
 }
 
-/// Follows the agent through restarts. Fails only before the first snapshot, on an error that waiting cannot fix.
+/// Follows the agent through restarts. After the first snapshot, it fails only if access is refused.
 async fn follow(mut source: Source<'_>, agent: Option<&str>, mut publisher: Publisher) -> Result<Infallible, Failure> {
     let mut name = None;
     loop {
@@ -83,8 +83,8 @@ async fn follow(mut source: Source<'_>, agent: Option<&str>, mut publisher: Publ
             }
         }
         .await;
-        let is_permanent = [Failure::USAGE, Failure::DENIED, Failure::NOT_FOUND, Failure::CONFLICT].contains(&failure.code);
-        if is_permanent && !publisher.has_published {
+        let is_mistake = [Failure::USAGE, Failure::DENIED, Failure::NOT_FOUND, Failure::CONFLICT].contains(&failure.code);
+        if failure.is_permanent || (is_mistake && !publisher.has_published) {
             return Err(failure);
         }
         publisher.withdraw(failure.text);

@@ -120,6 +120,11 @@ fn page_reconnects_to_restarted_agent() {
 }
 
 #[test]
+fn page_asks_for_a_token() {
+    run_js_tests("tokens.mjs");
+}
+
+#[test]
 fn accessibility() {
     run_js_tests("access.mjs");
 }

@@ -42,6 +42,7 @@ const EXAMPLES: &[(&str, &str)] = &[
     ("kv import", "export.jsonl"),
     ("kv merge", "--yes"),
     ("keys ls", "cluster.key"),
+    ("tokens generate", "ci --scope read"),
     ("demo", "--nodes 3 --play --http 127.0.0.1:0"),
     ("decode", "packets.hex"),
     ("completion", "bash"),
@@ -62,6 +63,8 @@ const EXAMPLES: &[(&str, &str)] = &[
     ("lab paper", "cassandra-wiki"),
     ("lab serve", "--http 127.0.0.1:0"),
 ];
+/// The file arguments that every command accepts, but that only the clients of an agent use.
+const CREDENTIALS: [&str; 2] = ["--token-file", "--ca-file"];
 /// Commands that run until they are interrupted.
 const ENDLESS: &[&str] = &["handle", "monitor", "state watch", "agg watch", "kv watch", "demo", "lab serve"];
 /// Commands whose output is not checked here. An agent and a watch print nothing, `kv merge` needs two databases,
@@ -125,6 +128,7 @@ impl Leaf {
             let words: Vec<&str> = line.trim().split("  ").next()?.split(' ').collect();
             match words[..] {
                 [value] if is_path(value) => Some(format!("{} {path}", self.name)),
+                [flag, _] if CREDENTIALS.contains(&flag) => None,
                 [flag, value] | [_, flag, value] if flag.starts_with("--") && is_path(value) => {
                     Some(format!("{} {} {flag} {path}", self.name, self.example()))
                 }
@@ -252,6 +256,7 @@ fn every_unusable_file_exits_78() {
     lines.extend(handle.map(|arguments| format!("handle {}", arguments.replace("PATH", path))));
     assert!(lines.len() >= 20, "{lines:#?}");
     lines.push(format!("kv put key @{path}"));
+    lines.extend(CREDENTIALS.map(|flag| format!("info {flag} {path}")));
     for line in lines {
         let out = fixture.run(&line);
         assert!(out.status.code() == Some(78) && text(&out.stderr).contains("cluster.key"), "{line}: {out:?}");

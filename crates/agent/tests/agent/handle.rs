@@ -17,7 +17,7 @@ use std::process::{Child, Command};
 const ECHO: [&str; 4] = ["--", "sh", "-c", "echo $SERF_EVENT $SERF_USER_EVENT $(cut -f1)"];
 
 /// A running command whose output goes to files. It is stopped on drop.
-struct Process {
+pub(crate) struct Process {
     child: Child,
     stdout: String,
     stderr: String,
@@ -25,7 +25,7 @@ struct Process {
 
 impl Process {
     /// Starts a command in the machine's directory. Its output is appended to the files `NAME.out` and `NAME.err`.
-    fn spawn(machine: &Machine, name: &str, command: &mut Command) -> Process {
+    pub(crate) fn spawn(machine: &Machine, name: &str, command: &mut Command) -> Process {
         let [stdout, stderr] = ["out", "err"].map(|suffix| machine.path(&format!("{name}.{suffix}")));
         let append = |path: &str| File::options().create(true).append(true).open(path).expect("a file");
         let child =
@@ -41,21 +41,21 @@ impl Process {
         process
     }
 
-    fn output(&self) -> String {
+    pub(crate) fn output(&self) -> String {
         read(&self.stdout)
     }
 
-    fn log(&self) -> String {
+    pub(crate) fn log(&self) -> String {
         read(&self.stderr)
     }
 
     #[track_caller]
-    fn wait_for_output(&self, text: &str) {
+    pub(crate) fn wait_for_output(&self, text: &str) {
         self.wait_for_file(&self.stdout, text);
     }
 
     #[track_caller]
-    fn wait_for_log(&self, text: &str) {
+    pub(crate) fn wait_for_log(&self, text: &str) {
         self.wait_for_file(&self.stderr, text);
     }
 
@@ -72,7 +72,7 @@ impl Process {
     }
 
     #[track_caller]
-    fn exit_code(&mut self) -> Option<i32> {
+    pub(crate) fn exit_code(&mut self) -> Option<i32> {
         let deadline = Deadline::new();
         loop {
             if let Some(status) = self.child.try_wait().expect("a child") {

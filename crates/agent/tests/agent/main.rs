@@ -3,6 +3,7 @@
 //! All tests run at the same time. [`wait`] has the deadlines, [`share`] the ports, and [`debian`] the external programs.
 #![cfg(unix)]
 
+mod access;
 mod aggregate;
 mod api;
 mod bench;

@@ -17,8 +17,14 @@ use std::process::{Command, Stdio};
 /// A page takes some seconds on an idle machine. This only turns a hang into a failure.
 const TIMEOUT_S: &str = "600";
 /// The external programs that examples run, as `(package, program)`.
-const PROGRAMS: [(&str, &str); 5] =
-    [("bind9-dnsutils", "dig"), ("curl", "curl"), ("jq", "jq"), ("nginx-light", "nginx"), ("python3", "python3")];
+const PROGRAMS: [(&str, &str); 6] = [
+    ("bind9-dnsutils", "dig"),
+    ("curl", "curl"),
+    ("jq", "jq"),
+    ("nginx-light", "nginx"),
+    ("openssl", "openssl"),
+    ("python3", "python3"),
+];
 const LOOPBACK: &str = "127.0.0.1";
 /// If this environment variable is set, the actual output of commands is written into the pages.
 const UPDATE: &str = "UPDATE_PAGES";
@@ -165,6 +171,7 @@ pages! {
     load_balancer "docs/load-balancer.md" 22
     services "docs/services.md" 23
     http_api "docs/http-api.md" 7
+    access "docs/access.md" 25
     simulator "docs/simulator.md" 8
     reproductions "docs/reproductions.md" 9
 }

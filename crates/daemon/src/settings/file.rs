@@ -1,29 +1,21 @@
 //! Reads the TOML configuration file.
 
 use super::fault::{Fault, Faults, Location, nearest};
-use super::text::Text;
+use super::text::{Text, read_bytes};
 use super::value::{normalize_number, same_name, tag};
 use super::{Layer, Origin, SETTINGS, Setting, Shape, Value};
-use std::fs::File;
-use std::io::Read;
 use std::ops::Range;
 use std::path::Path;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-/// The maximum size of the file: 1 MiB.
-const MAX_FILE_SIZE: u64 = 1 << 20;
-
 /// Reads the file and adds its errors to `faults`. If the agent already has settings from the file (`had_settings`), an empty
 /// file is an error.
 pub(super) fn read(path: &Path, had_settings: bool, faults: &mut Faults) -> Layer {
     let name = path.display().to_string();
-    let mut bytes = Vec::new();
-    let read = File::open(path).and_then(|file| file.take(MAX_FILE_SIZE + 1).read_to_end(&mut bytes));
-    let (message, help) = match read {
+    let (message, help) = match read_bytes(path) {
         Err(error) => (format!("cannot read the file: {error}"), None),
-        Ok(n) if n as u64 > MAX_FILE_SIZE => ("cannot read the file: it is larger than 1 MiB".into(), None),
-        Ok(_) => {
+        Ok(bytes) => {
             let text = Text::read(&bytes);
             if !(had_settings && text.is_blank()) {
                 return parse(&name, &text, faults);
@@ -116,8 +108,8 @@ impl Parser<'_> {
             let name = format!("{section}{}", word.get_ref());
             let at = self.at(word.span());
             match (SETTINGS.iter().find(|k| same_name(k.name, &name)), value.get_ref()) {
-                (Some(key), DeValue::Table(all)) if key.shape == Shape::Schemas => self.schemas(key, all),
                 (Some(key), DeValue::Table(all)) if key.shape == Shape::Services => self.services(key, all),
+                (Some(key), DeValue::Table(all)) if key.shape.is_tables() => self.tables(key, all),
                 (Some(key), DeValue::Table(all)) if key.shape == Shape::Table => self.tags(key, all, value, &at),
                 (Some(key), _) => self.key(key, value, &at),
                 (None, DeValue::Table(all)) if is_section(&name) => self.table(&format!("{name}."), all),
@@ -179,17 +171,17 @@ impl Parser<'_> {
         }
     }
 
-    /// Reads each schema as a separate value with its own location. The value holds the key, then the fields as `name=value`.
-    fn schemas(&mut self, key: &'static Setting, all: &DeTable<'_>) {
+    /// Reads each schema or token as a separate value with its own location. It holds the key, then the fields as `name=value`.
+    fn tables(&mut self, key: &'static Setting, all: &DeTable<'_>) {
         for (word, value) in all {
             let at = self.at(word.span());
             let origin = Origin::File { path: self.path.into(), line: at.line() };
-            let Some(schema) = value.get_ref().as_table() else {
+            let Some(table) = value.get_ref().as_table() else {
                 self.wrong_type(key.name, key.shape, value);
                 continue;
             };
             let mut all = vec![word.get_ref().to_string()];
-            for (name, value) in schema {
+            for (name, value) in table {
                 let raw = match value.get_ref() {
                     DeValue::Array(items) => items.iter().map(|item| scalar_text(self.text, item)).collect(),
                     _ => texts(self.text, Shape::Number, value),
@@ -239,6 +231,7 @@ impl Parser<'_> {
             Shape::Table => ("a table of strings", format!("{name} = {{ key = \"value\" }}")),
             Shape::Services => ("a table for each service", format!("[{name}.web]")),
             Shape::Schemas => ("tables of strings, numbers and lists of strings", format!("[{name}.load]")),
+            Shape::Tokens => ("a table for each token", format!("[{name}.NAME]")),
         };
         let message = format!("`{name}` expects {expected}, found {}", value.get_ref().type_str());
         self.faults.add(Fault { message, at: self.at(value.span()), help: Some(format!("write `{example}`")) });
@@ -275,7 +268,7 @@ fn texts(text: &str, shape: Shape, value: &Spanned<DeValue<'_>>) -> Option<Vec<S
     };
     match (shape, value.get_ref()) {
         (Shape::List | Shape::Table, DeValue::Array(all)) => all.iter().map(one).collect(),
-        (Shape::Table | Shape::Schemas | Shape::Services, _) => None,
+        (Shape::Table | Shape::Schemas | Shape::Services | Shape::Tokens, _) => None,
         _ => one(value).map(|text| vec![text]),
     }
 }

@@ -3,6 +3,7 @@
 
 use super::fault::{Fault, Location};
 use super::{Loaded, Origin, Setting, Settings, Value, address};
+use crate::features::access::AccessSettings;
 use bruit::Encrypt;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 
@@ -12,6 +13,7 @@ pub struct Running {
     /// The address that the agent has bound, which may differ from the reloaded settings.
     bound: SocketAddr,
     encrypts: bool,
+    pub(super) access: AccessSettings,
     /// Whether any of the current settings come from the configuration file.
     pub(super) has_file_settings: bool,
 }
@@ -21,7 +23,8 @@ impl Running {
         let values = loaded.values.iter().map(|x| &x.1.origin);
         let mut origins = values.chain(loaded.tags.values()).chain(loaded.schemas.values());
         let has_file_settings = origins.any(|origin| matches!(origin, Origin::File { .. }));
-        Running { bound, encrypts: loaded.settings.encrypt_mode() != Encrypt::Off, has_file_settings }
+        let (encrypts, access) = (loaded.settings.encrypt_mode() != Encrypt::Off, loaded.settings.access.clone());
+        Running { bound, encrypts, access, has_file_settings }
     }
 }
 
@@ -72,7 +75,7 @@ pub(super) fn check_plaintext(
 }
 
 /// Returns whether `host` resolves only to loopback addresses. An unresolvable host passes, because binding it fails anyway.
-fn is_loopback(host: &str) -> bool {
+pub(crate) fn is_loopback(host: &str) -> bool {
     let loopback = |ip: IpAddr| ip.to_canonical().is_loopback();
     let all = || format!("{host}:0").to_socket_addrs();
     address::ip(host).map_or_else(|| all().map_or(true, |mut all| all.all(|at| loopback(at.ip()))), loopback)

@@ -2,9 +2,11 @@
 
 use super::schema::{FIELDS, to_fields as schema_fields};
 use super::{Faults, Loaded, Origin, SETTINGS, Setting, Shape};
+use crate::features::access::tokens;
 use crate::features::service;
 use bruit::Schema;
 use bruit_api::problem::SettingError;
+use bruit_http::Token;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 
@@ -22,7 +24,9 @@ pub fn to_json(loaded: &Loaded, origin: bool) -> Value {
         let entry = match key.shape {
             Shape::List => json!(value.texts),
             Shape::Number => number(&value.texts),
-            Shape::Text | Shape::Word | Shape::Table | Shape::Schemas | Shape::Services => json!(value.texts.first()),
+            Shape::Text | Shape::Word | Shape::Table | Shape::Schemas | Shape::Services | Shape::Tokens => {
+                json!(value.texts.first())
+            }
         };
         let (into, name) = match key.name.split_once('.') {
             Some((table, name)) => (tables.entry(table).or_default(), name),
@@ -45,6 +49,10 @@ pub fn to_json(loaded: &Loaded, origin: bool) -> Value {
         let all = Value::Object(loaded.settings.schemas(key).into_iter().map(schema).collect());
         let (table, name) = key.name.split_once('.').expect("schema settings belong to a section");
         tables.entry(table).or_default().insert(name.into(), all);
+    }
+    for (name, token) in &loaded.settings.access.tokens {
+        let entry = with_origin(tokens::to_json(token), &loaded.schemas[&("tokens", name.clone())]);
+        tables.entry("tokens").or_default().insert(name.clone(), entry);
     }
     all.extend(tables.into_iter().map(|(table, keys)| (table.to_owned(), Value::Object(keys))));
     Value::Object(all)
@@ -92,20 +100,27 @@ pub fn to_toml(listed: &Value, origin: bool) -> String {
     tables.dedup();
     tables.into_iter().for_each(|table| text += &format!("\n[{table}]\n{}", keys(Some(table))));
     let schemas_of = |key: &Setting| entries(&table(key).map_or(listed, |table| &listed[table])["schema"]);
-    for (key, (subject, entry)) in schemas().flat_map(|key| schemas_of(key).into_iter().map(move |one| (key, one))) {
-        text += &subtable(key.name, &subject, &entry, &FIELDS, origin);
-    }
-    for (name, entry) in entries(&listed["services"]) {
-        text += &subtable("services", &name, &entry, &service::FIELDS, origin);
-    }
+    let mut append = |setting: &str, all: Map<String, Value>, fields: &[&str]| {
+        for (name, entry) in all {
+            let comment = if origin { format!(" # {}", origin_of(&entry)) } else { String::new() };
+            text += &subtable(setting, &name, &comment, &entry["value"], fields);
+        }
+    };
+    schemas().for_each(|key| append(key.name, schemas_of(key), &FIELDS));
+    append("services", entries(&listed["services"]), &service::FIELDS);
+    append("tokens", entries(&listed["tokens"]), &tokens::FIELDS);
     text
 }
 
-/// Renders a schema or a service.
-fn subtable(setting: &str, name: &str, entry: &Value, fields: &[&str], origin: bool) -> String {
-    let from = if origin { format!(" # {}", origin_of(entry)) } else { String::new() };
-    let lines = fields.iter().filter_map(|field| Some(format!("{field} = {}\n", toml(entry["value"].get(field)?))));
-    format!("\n[{setting}.{}]{from}\n{}", quoted(name), lines.collect::<String>())
+/// Renders a token as a table that can be appended to a configuration file.
+pub fn token_table(token: &Token) -> String {
+    subtable("tokens", &token.name, "", &tokens::to_json(token), &tokens::FIELDS)
+}
+
+/// Renders the table `[setting.name]` with those of `fields` that `value` has.
+fn subtable(setting: &str, name: &str, comment: &str, value: &Value, fields: &[&str]) -> String {
+    let lines = fields.iter().filter_map(|field| Some(format!("{field} = {}\n", toml(value.get(field)?))));
+    format!("\n[{setting}.{}]{comment}\n{}", quoted(name), lines.collect::<String>())
 }
 
 fn origin_of(entry: &Value) -> &str {

@@ -18,12 +18,14 @@ pub(crate) enum Shape {
     Schemas,
     /// A table of services, which only the file can set: `{ name = { port = 80, ... }, ... }`.
     Services,
+    /// A table of tokens, which only the file can set: `{ name = { hash = "text", scopes = ["text", ...] }, ... }`.
+    Tokens,
 }
 
 impl Shape {
     /// Returns whether the setting is a table of tables, each of which is a value with its own origin.
     pub(crate) fn is_tables(self) -> bool {
-        matches!(self, Shape::Schemas | Shape::Services)
+        matches!(self, Shape::Schemas | Shape::Services | Shape::Tokens)
     }
 }
 
@@ -68,7 +70,7 @@ impl Setting {
         Setting { help, ..self }
     }
 
-    /// Returns the name of the environment variable, in lower case and without the prefix. Schemas and services have no variable.
+    /// Returns the name of the environment variable, in lower case and without the prefix. A table of tables has none.
     pub(crate) fn variable(&self) -> Option<String> {
         (!self.shape.is_tables()).then(|| self.name.replace('.', "_"))
     }

@@ -61,7 +61,7 @@ const COMMON: &[Setting] = &[
                the key-value store. By default, nothing is persisted"),
     Setting::new("http", Text, |s, v| read::host_port(v).map(|x| s.http = Some(x)))
         .flag("--http", "HOST:PORT").takes("`host:port`")
-        .help("Also serve the HTTP API on this TCP address. The API is read-only unless the address is loopback"),
+        .help("Also serve the HTTP API on this TCP address. Without tokens, it is read-only unless the address is loopback"),
     Setting::new("metrics", Text, |s, v| read::host_port(v).map(|x| s.metrics = Some(x)))
         .flag("--metrics", "HOST:PORT").takes("`host:port`")
         .help("Serve only /metrics, /livez and /readyz on this TCP address, for Prometheus and for probes"),

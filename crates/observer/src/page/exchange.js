@@ -2,6 +2,7 @@
 
 import { byId, h, say, set } from "./dom.js";
 import { differing, read } from "./notation.js";
+import { fetchWithToken } from "./token.js";
 import { bytes, clockTime } from "./words.js";
 
 /** @import {Line} from "./notation.js" */
@@ -78,7 +79,7 @@ export class ExchangeView {
   /** Fetches and shows the latest exchange that the selected node initiated. */
   async #loadLatest() {
     const at = this.#node.value;
-    const response = await fetch(`/v1/trace?at=${encodeURIComponent(at)}`).catch(() => null);
+    const response = await fetchWithToken(`/v1/trace?at=${encodeURIComponent(at)}`).catch(() => null);
     const trace = response?.ok ? await response.json() : null;
     this.#problem.hidden = trace !== null;
     say(this.#problem, trace ? "" : `${at} has not initiated an exchange yet: its state has always matched its peers'.`);

@@ -1,7 +1,9 @@
 // The connection to the server: fetches a snapshot, follows the event stream, and repeats both after a gap.
 
 import { request } from "./ask.js";
+import { openStream } from "./stream.js";
 
+/** @import {TokenEventSource} from "./stream.js" */
 /** @import {Item, Picture} from "./types.js" */
 
 /** The delay before a lost connection is retried. */
@@ -45,7 +47,7 @@ const KINDS = [
 export class Feed {
   /** When the data was last known to be current, in Unix milliseconds on the browser's clock. */
   lastContact = 0;
-  /** @type {EventSource | null} */
+  /** @type {EventSource | TokenEventSource | null} */
   #stream = null;
   #listener;
   #retryTimer = 0;
@@ -66,12 +68,13 @@ export class Feed {
   start() {
     this.refresh();
     this.#stream?.close();
-    const stream = new EventSource(`/v1/stream?packets=${PACKET_RATE}`);
+    const stream = openStream(`/v1/stream?packets=${PACKET_RATE}`);
     this.#stream = stream;
     stream.addEventListener("open", () => this.refresh());
     stream.addEventListener("error", () => this.#onLost(stream));
     stream.addEventListener("lagged", () => this.refresh());
-    for (const kind of KINDS) stream.addEventListener(kind, (message) => this.#onMessage(kind, message));
+    for (const kind of KINDS)
+      stream.addEventListener(kind, (message) => this.#onMessage(kind, /** @type {MessageEvent<string>} */ (message)));
     this.#resetSilenceTimer();
   }
 
@@ -114,7 +117,7 @@ export class Feed {
 
   /**
    * Reopens a stream that the browser has closed. One that the browser reopens itself resumes after the last id.
-   * @param {EventSource | null} stream
+   * @param {EventTarget | null} stream
    */
   #onLost(stream) {
     if (!stream || stream !== this.#stream) return;

@@ -2,6 +2,7 @@
 
 import { inOrder } from "./consensus.js";
 import { h, say } from "./dom.js";
+import { usesTokens } from "./token.js";
 import { bytes, clockTime, count, duration } from "./words.js";
 
 /** @import {Decoded, Inside, Member} from "./types.js" */
@@ -48,7 +49,7 @@ export function inside(container, details, world) {
         ),
       ],
     ],
-    [`Last ${count(details.packets.length, "packet")}`, [h("ol", { class: "packets" }, ...details.packets.map(packet))]],
+    [packetsTitle(details.packets), [h("ol", { class: "packets" }, ...details.packets.map(packet))]],
   ]);
   parts.forEach(([title, content], i) => {
     const [summary, body] = container.children[i].children;
@@ -58,6 +59,11 @@ export function inside(container, details, world) {
     body.replaceChildren(...content);
     body.scrollTop = scrollTop;
   });
+}
+
+/** @param {Decoded[]} packets */
+function packetsTitle({ length }) {
+  return length === 0 && usesTokens() ? "Packets: shown to a token with the scope admin" : `Last ${count(length, "packet")}`;
 }
 
 /** @param {unknown} health Lifeguard's local health score, where 0 is healthy. */

@@ -17,6 +17,7 @@ import { Panel } from "./panel.js";
 import { Ring } from "./ring.js";
 import { currentRoute, href, navigate, watchRoute } from "./route.js";
 import { Scenes } from "./scenes.js";
+import { SignIn } from "./signin.js";
 import { bannered, summed } from "./summary.js";
 import { startTheme } from "./theme.js";
 import { Timeline } from "./timeline.js";
@@ -41,6 +42,7 @@ const feed = new Feed({
   onConnection: (connection) => world.onConnection(connection),
 });
 const banner = new ConnectionBanner(world, feed);
+new SignIn(() => feed.start());
 const dashboard = new Dashboard(world, feed);
 const cluster = new Cluster(world);
 /** The views that draw the world, which the timeline can replay. @type {Record<string, Component>} */

@@ -4,6 +4,7 @@ import { actions } from "./actions.js";
 import { STATUSES } from "./consensus.js";
 import { byId, h, say } from "./dom.js";
 import { inside } from "./inside.js";
+import { fetchWithToken } from "./token.js";
 import { duration, figure } from "./words.js";
 
 /** @import {Inside} from "./types.js" */
@@ -110,7 +111,7 @@ export class Panel {
   /** @param {string} name */
   async #loadDetails(name) {
     const failure = { ok: false, json: async () => null };
-    const response = await fetch(`/v1/nodes/${encodeURIComponent(name)}`).catch(() => failure);
+    const response = await fetchWithToken(`/v1/nodes/${encodeURIComponent(name)}`).catch(() => failure);
     if (this.#openNode !== name) return;
     const content = response.ok ? /** @type {Inside} */ (await response.json()) : null;
     inside(this.#details, content, this.#world);

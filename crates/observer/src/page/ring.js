@@ -2,6 +2,7 @@
 
 import { inOrder } from "./consensus.js";
 import { byId, h, s, say } from "./dom.js";
+import { fetchWithToken } from "./token.js";
 
 /** @import {World} from "./world.js" */
 
@@ -75,7 +76,7 @@ export class Ring {
 
 /** @param {string} path @param {string} at */
 async function get(path, at) {
-  const response = await fetch(`${path}?at=${encodeURIComponent(at)}`);
+  const response = await fetchWithToken(`${path}?at=${encodeURIComponent(at)}`);
   if (!response.ok) throw new Error(`${path}: ${response.status}`);
   return response.json();
 }

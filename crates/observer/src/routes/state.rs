@@ -2,11 +2,12 @@
 
 use crate::Names;
 use crate::at::At;
-use axum::Json;
 use axum::http::StatusCode;
-use bruit::{CallError, Key, Node, NotRemoved, Value};
+use axum::{Extension, Json};
+use bruit::{CallError, Full, Key, Node, NotRemoved, Value};
+use bruit_api::access::Scope;
 use bruit_api::state::{Exchange, NewValue, Removed, StateValue};
-use bruit_http::{Body, JsonResult, Path, Problem, body_json};
+use bruit_http::{Body, Caller, JsonResult, Path, Problem, body_json};
 
 pub(crate) async fn set(At(node): At, Path(key): Path<String>, body: Body) -> JsonResult<StateValue> {
     let NewValue { value } = body_json(&body)?;
@@ -14,7 +15,13 @@ pub(crate) async fn set(At(node): At, Path(key): Path<String>, body: Body) -> Js
     Ok(Json(crate::state_value(node.name(), &Key::own(&key), &Value { value: value.into(), version, stamp: None })))
 }
 
-pub(crate) async fn set_in(At(node): At, Path((namespace, key)): Path<(String, String)>, body: Body) -> JsonResult<StateValue> {
+pub(crate) async fn set_in(
+    At(node): At,
+    Extension(caller): Extension<Caller>,
+    Path((namespace, key)): Path<(String, String)>,
+    body: Body,
+) -> JsonResult<StateValue> {
+    caller.require_key(&Full::shared_key_in_kv(&Key::shared(&namespace, &key)))?;
     let NewValue { value } = body_json(&body)?;
     let version = node.state().set_in(&namespace, &key, &value).await?;
     let value = Value { value: value.into(), version, stamp: None };
@@ -27,14 +34,19 @@ pub(crate) async fn remove(At(node): At, Path(key): Path<String>) -> JsonResult<
 }
 
 /// Removes a shared key. Without the key-value store, this retracts only the local node's write. A later write by another node
-/// remains in effect and is included in the response.
-pub(crate) async fn remove_in(At(node): At, Path((namespace, key)): Path<(String, String)>) -> JsonResult<Removed> {
+/// remains in effect and is included in the response, if the caller may read it.
+pub(crate) async fn remove_in(
+    At(node): At,
+    Extension(caller): Extension<Caller>,
+    Path((namespace, key)): Path<(String, String)>,
+) -> JsonResult<Removed> {
     let key = Key::shared(&namespace, &key);
+    caller.require_key(&Full::shared_key_in_kv(&key))?;
     if let Err(error) = node.state().remove_in(&namespace, &key.name).await {
         return Err(removal_problem(&node, error).await);
     }
     let mut removal = removed(node.name(), &key);
-    if let Some(current) = node.state().get_in(&namespace, &key.name).await? {
+    if let Some(current) = node.state().get_in(&namespace, &key.name).await?.filter(|_| caller.has(&Scope::Read)) {
         removal.holds = Some(crate::state_value(&Names::of(&node).await?.name(current.writer), &key, &current.value));
     }
     Ok(Json(removal))

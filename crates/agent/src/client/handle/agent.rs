@@ -72,7 +72,7 @@ impl Agent {
     /// Checks the requirements without a request. A claim comes from the process that was checked when the handler registered,
     /// and has those of its settings that can change.
     pub(super) fn check_claim(&self, claim: Claim) -> Result<(), Failure> {
-        self.info.send_modify(|info| (info.tags, info.encrypt) = (claim.tags, claim.encrypt));
+        self.info.send_modify(|info| (info.tags, info.encrypt, info.http_auth) = (claim.tags, claim.encrypt, claim.http_auth));
         self.requirements.check(&self.info.borrow())
     }
 
@@ -84,7 +84,7 @@ impl Agent {
 
 /// Returns whether a failure may pass by itself. A starting agent denies access until it has set the mode of its socket.
 pub(super) fn is_transient(failure: &Failure) -> bool {
-    [Failure::UNREACHABLE, Failure::TIMEOUT, Failure::FAILED, Failure::DENIED].contains(&failure.code)
+    !failure.is_permanent && [Failure::UNREACHABLE, Failure::TIMEOUT, Failure::FAILED, Failure::DENIED].contains(&failure.code)
 }
 
 /// Repeats `attempt` while it fails in a way that `should_retry` accepts. Each new problem is passed to `log`.
@@ -133,7 +133,9 @@ fn exposure(info: &Info) -> Option<String> {
             info.bound, info.encrypt
         ));
     }
-    // The API is read-only on other addresses.
-    let http = info.http.as_deref().filter(|http| is_loopback(http))?;
-    Some(format!("the agent accepts writes on --http {http}, so any local user could trigger them; start it without --http"))
+    // Without tokens, the API is read-only on other addresses.
+    let http = info.http.as_deref().filter(|http| is_loopback(http) && !info.http_auth)?;
+    Some(format!(
+        "the agent accepts writes on --http {http}, so any local user could trigger them; give it tokens, or remove --http"
+    ))
 }

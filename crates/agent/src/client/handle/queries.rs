@@ -37,7 +37,9 @@ pub(super) async fn receive(
     mut stream: EventStream,
 ) -> Result<Infallible, Failure> {
     loop {
-        while let Ok(Some(event)) = stream.next().await {
+        while let Some(event) =
+            stream.next().await.or_else(|failure| if failure.is_permanent { Err(failure) } else { Ok(None) })?
+        {
             if let HandlerEvent::Query(query) = decode(&event)?
                 && let Err(refused) = queue.try_send(Job::Query(query))
                 && let Job::Query(query) = refused.into_inner()

@@ -50,7 +50,9 @@ export async function open({ fullFrameRate = false } = {}) {
   });
   /** Opens a page in a new browser context. Its `faults` property collects console errors and uncaught exceptions. */
   async function visit(address, { viewport = SCREEN, colorScheme = "light", scale = 1, prepare = async () => {} } = {}) {
-    const context = await browser.newContext({ viewport, colorScheme, deviceScaleFactor: viewport === PHONE ? 2 : scale });
+    const deviceScaleFactor = viewport === PHONE ? 2 : scale;
+    // The certificates of the tests are self-signed.
+    const context = await browser.newContext({ viewport, colorScheme, deviceScaleFactor, ignoreHTTPSErrors: true });
     context.setDefaultTimeout(TIMEOUT_MS);
     if (!fullFrameRate) await context.addInitScript(limitFrameRate, FRAME_INTERVAL_MS);
     const page = await context.newPage();

@@ -57,7 +57,8 @@ export async function agent({ env }, name, port, ...args) {
   const page = `http://127.0.0.1:${port}`;
   const answers = () =>
     fetch(`${page}/v1/info`).then(
-      (answer) => answer.ok,
+      // An agent with TLS refuses plain HTTP with 400.
+      (answer) => answer.ok || answer.status === 400,
       () => false,
     );
   const defaults = { "--node": name, "--bind": "127.0.0.1:0", "--profile": "local", "--http": `127.0.0.1:${port}` };

@@ -7,7 +7,8 @@ use std::process::Command;
 use std::sync::OnceLock;
 
 /// The required Debian packages, as `(package, program)`.
-const PACKAGES: [(&str, &str); 3] = [("chromium-headless-shell", "chromium-headless-shell"), ("nodejs", "node"), ("npm", "npm")];
+const PACKAGES: [(&str, &str); 4] =
+    [("chromium-headless-shell", "chromium-headless-shell"), ("nodejs", "node"), ("npm", "npm"), ("openssl", "openssl")];
 
 /// Installs the tools once and returns their directory. If that is not allowed, reports the test as skipped and returns `None`.
 pub(crate) fn installed() -> Option<PathBuf> {

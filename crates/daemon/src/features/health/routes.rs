@@ -4,9 +4,10 @@ use crate::agent::Agent;
 use crate::health::Health;
 use axum::extract::State;
 use axum::http::StatusCode;
-use axum::{Json, routing};
+use axum::{Extension, Json, routing};
+use bruit_api::access::Scope;
 use bruit_api::health::{self as api, ReadyQuery};
-use bruit_http::{JsonResult, Problem, Query, Routes};
+use bruit_http::{Caller, JsonResult, Problem, Query, Routes};
 use std::sync::Arc;
 
 pub(super) fn routes() -> Routes<Arc<Agent>> {
@@ -38,7 +39,12 @@ async fn livez(State(agent): State<Arc<Agent>>) -> Result<&'static str, Problem>
 }
 
 /// Passes if the agent is in contact with the cluster, has its data and is not leaving; `?verbose` lists each check.
-async fn readyz(State(agent): State<Arc<Agent>>, Query(query): Query<ReadyQuery>) -> Result<String, Problem> {
+/// The causes of failed checks name members and addresses, so they need the scope `read`.
+async fn readyz(
+    State(agent): State<Arc<Agent>>,
+    Extension(caller): Extension<Caller>,
+    Query(query): Query<ReadyQuery>,
+) -> Result<String, Problem> {
     let report = Health::of(&agent).await?;
     let listed: Vec<_> =
         report.results().map(|(name, passes)| format!("{name} {}", if passes { "ok" } else { "failed" })).collect();
@@ -46,8 +52,17 @@ async fn readyz(State(agent): State<Arc<Agent>>, Query(query): Query<ReadyQuery>
         (true, None) => Ok("ok\n".into()),
         (true, Some(_)) => Ok(listed.join("\n") + "\nok\n"),
         (false, _) => {
-            let detail = report.problems().fold(listed.join(", "), |detail, (_, problem)| detail + "; " + problem);
+            let problems = report.problems().filter(|_| may_read(&caller, &agent));
+            let detail = problems.fold(listed.join(", "), |detail, (_, problem)| detail + "; " + problem);
             Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, "not-ready", detail))
         }
+    }
+}
+
+/// A listener that takes no tokens, such as that of `metrics`, reveals no more than `--http` does without a token.
+fn may_read(caller: &Caller, agent: &Agent) -> bool {
+    match caller {
+        Caller::Network { .. } => !agent.loaded().settings.access.requires_token(),
+        _ => caller.has(&Scope::Read),
     }
 }

@@ -18,7 +18,9 @@ fn routes() -> Routes<Arc<Agent>> {
 }
 
 async fn access(Extension(caller): Extension<Caller>) -> Json<Access> {
-    Json(Access { writable: caller.may_write() })
+    let token = if let Caller::Token { token, .. } = &caller { Some(token.name.clone()) } else { None };
+    let scopes = caller.scopes().map(|scopes| scopes.iter().map(ToString::to_string).collect());
+    Json(Access { writable: caller.may_write(), token, scopes })
 }
 
 async fn openapi() -> impl IntoResponse {

@@ -71,8 +71,9 @@ fn describe(query: &IncomingQuery) -> api::IncomingQuery {
 
 pub(super) async fn claim(State(agent): State<Arc<Agent>>, Path(id): Path<String>) -> JsonResult<Claim> {
     let tags = bruit_observer::tags(&agent.node.tags().await?);
-    let encrypt = word(&ENCRYPT_MODES, &agent.loaded().settings.encrypt_mode()).into();
-    Ok(Json(Claim { remaining_ms: agent.pending_queries.claim(&id)?.as_millis() as u64, tags, encrypt }))
+    let settings = &agent.loaded().settings;
+    let (encrypt, http_auth) = (word(&ENCRYPT_MODES, &settings.encrypt_mode()).into(), settings.access.requires_token());
+    Ok(Json(Claim { remaining_ms: agent.pending_queries.claim(&id)?.as_millis() as u64, tags, encrypt, http_auth }))
 }
 
 pub(super) async fn answer(State(agent): State<Arc<Agent>>, Path(id): Path<String>, body: Body) -> JsonResult<Answered> {

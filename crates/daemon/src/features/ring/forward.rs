@@ -50,13 +50,13 @@ impl Forwarder {
 /// Returns a router that proxies every request. Requests for the agent's own keys go to `upstream`.
 fn router(forward: Forward, upstream: String) -> Router {
     let last_logged = Arc::new(Mutex::new(None::<Instant>));
-    Router::new().fallback(move |Extension(caller), mut request: Request| async move {
+    Router::new().fallback(move |Extension(caller): Extension<Caller>, mut request: Request| async move {
         // RFC 9112 section 3.2. Older agents omit Host when they forward an HTTP/1.0 request.
         let headers = request.headers();
         if request.version() == Version::HTTP_11 && !headers.contains_key(HOST) && !headers.contains_key("ring-passed") {
             return Err(Problem::bad_request("an HTTP/1.1 request must have a Host field"));
         }
-        append_caller(request.headers_mut(), caller);
+        append_caller(request.headers_mut(), &caller);
         forward.proxy(&upstream, request).await.map_err(|error| {
             let (status, code) = error.code();
             let mut last_logged = last_logged.lock().unwrap_or_else(PoisonError::into_inner);
@@ -70,7 +70,7 @@ fn router(forward: Forward, upstream: String) -> Router {
 }
 
 /// Joins all `X-Forwarded-For` lines and the caller's address into one line.
-fn append_caller(headers: &mut HeaderMap, caller: Caller) {
+fn append_caller(headers: &mut HeaderMap, caller: &Caller) {
     let Caller::Network { at, .. } = caller else { return };
     let address = at.ip().to_canonical().to_string();
     let all: Vec<&[u8]> = headers.get_all(FORWARDED_FOR).iter().map(HeaderValue::as_bytes).chain([address.as_bytes()]).collect();
@@ -87,7 +87,7 @@ mod tests {
     fn callers_are_listed_in_order() {
         let mut headers = HeaderMap::new();
         for last in [7, 8] {
-            append_caller(&mut headers, Caller::Network { at: ([10, 0, 0, last], 5).into(), loopback: false });
+            append_caller(&mut headers, &Caller::Network { at: ([10, 0, 0, last], 5).into(), loopback: false, tls: false });
         }
         assert_eq!(headers[FORWARDED_FOR], "10.0.0.7, 10.0.0.8");
     }

@@ -16,7 +16,7 @@ import { facts, literal, loadState, message } from "./widgets.js";
 /** @import {Contents} from "./editor.js" */
 /** @import {Context, Entry, Listing} from "./types.js" */
 
-/** @typedef {{readable: boolean, writable: boolean | undefined, canWrite: boolean}} StoreState */
+/** @typedef {{readable: boolean, writable: boolean | undefined, canWrite: boolean, hasToken: boolean}} StoreState */
 /**
  * A change that the user has begun.
  * @typedef {object} Draft
@@ -31,6 +31,7 @@ const POLL_MS = 2_000;
 const ABSENT = "none";
 /** The problem code of a failed condition. */
 const CONFLICT = "changed";
+const OUT_OF_SCOPE = "Your token may not change this key.";
 
 export class EntryDetails {
   #summary = h("div");
@@ -156,8 +157,9 @@ export class EntryDetails {
   }
 
   /** @param {StoreState} store */
-  #entryControls({ writable, canWrite }) {
-    const note = "This listener is read-only. To edit keys, use one on a loopback address, or the command line.";
+  #entryControls({ writable, canWrite, hasToken }) {
+    const readOnly = "This listener is read-only. To edit keys, use one on a loopback address, or the command line.";
+    const note = hasToken ? OUT_OF_SCOPE : readOnly;
     const row = h(
       "div",
       { class: "row" },
@@ -169,14 +171,14 @@ export class EntryDetails {
   }
 
   /** @param {Draft} draft @param {StoreState} store */
-  #draftControls({ kind, problem, sending }, { writable, canWrite }) {
+  #draftControls({ kind, problem, sending }, { writable, canWrite, hasToken }) {
     const [isDelete, hasConflict] = [kind === "delete", this.#hasConflict()];
     const disabled = { "aria-disabled": "true" };
     const state = canWrite && !sending ? {} : disabled;
     const danger = { class: "danger", ...state };
     const notes = [
       isDelete && !hasConflict ? h("p", {}, "Delete this key on all nodes?") : null,
-      writable === false ? warning("This listener is read-only.") : null,
+      writable === false ? warning(hasToken ? OUT_OF_SCOPE : "This listener is read-only.") : null,
       hasConflict ? warning(this.#conflictText(kind)) : problem ? warning(...problemText(problem, kind)) : null,
     ];
     const buttons = [

@@ -2,17 +2,19 @@
 
 import { byId, h } from "../dom.js";
 import { href } from "../route.js";
+import { mayWriteKey } from "../token.js";
 import { EntryDetails } from "./entry.js";
 import { age, counted, size } from "./format.js";
 import { patch } from "./patch.js";
 import { Resource } from "./resource.js";
 import { DetailsPane, literal, loadState, message, PAGE_SIZE, pageLink, placeholder, SearchField, tableArea } from "./widgets.js";
 
+/** @import {Access} from "../token.js" */
 /** @import {Context, Entry, Listing, Replica} from "./types.js" */
 
 const POLL_MS = 2_000;
-/** Permissions change only when the agent restarts, which invalidates them. */
-const ACCESS_POLL_MS = 60_000;
+/** Permissions change only when the agent reloads or restarts. */
+const ACCESS_POLL_MS = 10_000;
 const DELIMITER = "/";
 /** The number of bytes of each value that the table shows. */
 const PREVIEW_BYTES = 80;
@@ -22,7 +24,7 @@ export class StoreView {
   #replica;
   /** @type {Resource<Listing>} */
   #listing;
-  /** @type {Resource<{writable: boolean}>} */
+  /** @type {Resource<Access>} */
   #access;
   #details;
   pane;
@@ -87,19 +89,24 @@ export class StoreView {
 
   /** @param {Context} context */
   render(context) {
-    const [replica, writable] = [this.#replica.data, this.#access.data?.writable];
+    const [replica, access] = [this.#replica.data, this.#access.data];
+    const mayWrite = (/** @type {string | null} */ key) => (access ? mayWriteKey(access, key) : undefined);
+    const [writable, hasToken] = [mayWrite(null), Boolean(access?.token)];
+    const reason = hasToken ? "Your token lacks the scope write:kv" : "Only loopback listeners accept changes";
     const page = this.#listing.data && pageOf(this.#listing.data);
     const canWrite = writable === true && context.online && this.#isReadable();
     patch(this.#status, ...(replica ? syncState(replica, this.#replica.age(context.now)) : []));
     patch(
       this.#actions,
-      writable === false ? h("span", { class: "pill", title: "Only loopback listeners accept changes" }, "read-only") : null,
+      writable === false ? h("span", { class: "pill", title: reason }, "read-only") : null,
       canWrite ? h("a", { class: "button primary", href: this.#url({ key: null, new: "1" }) }, "New key") : null,
     );
     patch(this.#breadcrumbs, ...this.#prefixLinks());
     patch(this.#pager, ...this.#pageLinks(page?.next ?? null));
     this.#renderTable(page?.rows ?? null, context);
-    this.#details.render(context, { readable: this.#isReadable(), writable, canWrite });
+    const isKeyWritable = mayWrite(this.#params.get("key") || null);
+    const permissions = { writable: isKeyWritable, canWrite: canWrite && isKeyWritable === true, hasToken };
+    this.#details.render(context, { readable: this.#isReadable(), ...permissions });
   }
 
   /** @param {Row[] | null} rows @param {Context} context */

@@ -6,14 +6,14 @@ use super::read::page_size;
 use crate::agent::Agent;
 use crate::features::kv::change;
 use crate::settings::parse_duration;
-use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
 use bruit::CallError;
 use bruit::kv::{Ack, DeletePrefix, MAX_CHANGES, MAX_VALUE, Refused, Write, Written};
 use bruit_api::kv::{self as api, AckQuery, Batch, DeleteQuery, Deleted, TtlQuery};
-use bruit_http::{Body, JsonResult, Path, Problem, Query, body_bytes};
+use bruit_http::{Body, Caller, JsonResult, Path, Problem, Query, body_bytes};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -55,12 +55,14 @@ fn respond(Written { version, safe }: Written, key: Option<String>, changes: Opt
 /// Sets a key to the request's body.
 pub(super) async fn put(
     State(agent): State<Arc<Agent>>,
+    Extension(caller): Extension<Caller>,
     Path(key): Path<String>,
     Query(TtlQuery { ttl }): Query<TtlQuery>,
     Query(query): Query<AckQuery>,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Problem> {
+    caller.require_key(&key)?;
     let value = body_bytes(&body)?;
     if value.len() > MAX_VALUE {
         return Err(CallError::from(Refused::TooLarge(value.len())).into());
@@ -77,10 +79,12 @@ pub(super) async fn put(
 /// Deletes one key.
 pub(super) async fn remove(
     State(agent): State<Arc<Agent>>,
+    Extension(caller): Extension<Caller>,
     Path(key): Path<String>,
     Query(query): Query<AckQuery>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
+    caller.require_key(&key)?;
     let write = Conditions::of_write(&headers)?.attach(Write::new().delete(&key));
     let ack = ack_of(query.ack, duration("wait", query.wait)?)?;
     match submit(&agent, write, ack).await {
@@ -103,12 +107,14 @@ fn either<T: PartialEq + std::fmt::Debug>(name: &str, query: Option<T>, body: Op
 /// Applies a batch of changes atomically.
 pub(super) async fn write(
     State(agent): State<Arc<Agent>>,
+    Extension(caller): Extension<Caller>,
     Query(query): Query<AckQuery>,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Problem> {
     Conditions::refuse(&headers)?;
     let Batch { changes, ack, wait } = body::batch(body)?;
+    changes.iter().try_for_each(|change| caller.require_key(&change.key))?;
     let wait = either("wait", duration("wait", query.wait)?, duration("wait", wait)?)?;
     let ack = ack_of(either("ack", query.ack, ack)?, wait)?;
     let (write, count) = (change::write(&changes).map_err(Problem::bad_request)?, changes.len());
@@ -120,12 +126,14 @@ pub(super) async fn write(
 /// Deletes the keys under a prefix: all of them, or with `limit` one batch. A problem also reports how many were deleted.
 pub(super) async fn remove_prefix(
     State(agent): State<Arc<Agent>>,
+    Extension(caller): Extension<Caller>,
     Query(query): Query<DeleteQuery>,
     Query(AckQuery { ack, wait }): Query<AckQuery>,
     headers: HeaderMap,
 ) -> JsonResult<Deleted> {
     Conditions::refuse(&headers)?;
     let DeleteQuery { prefix, all, mut after, limit } = query;
+    caller.require_key(&prefix)?;
     let mut batch = match (prefix.is_empty(), all) {
         (false, false) => DeletePrefix::new(prefix),
         (true, true) => DeletePrefix::all(),

@@ -1,0 +1,39 @@
+//! `bruit tokens`: generates bearer tokens.
+
+use crate::cli::{Format, Tokens};
+use crate::files::{self, UnusableFile};
+use crate::output;
+use anyhow::{Context, Result, ensure};
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use bruit_daemon::settings::listing;
+use bruit_http::{Token, TokenHash};
+use serde_json::json;
+use std::process::ExitCode;
+
+/// Lets people and secret scanners recognise a token.
+pub(crate) const PREFIX: &str = "bruit_";
+
+pub(crate) fn run(Tokens::Generate { name, scopes, out }: Tokens, format: Format) -> Result<ExitCode> {
+    let mut entropy = [0; 32];
+    getrandom::fill(&mut entropy).context("cannot get entropy from the operating system")?;
+    let secret = format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(entropy));
+    let out = out.unwrap_or_else(|| format!("{name}.token").into());
+    let exists = out.symlink_metadata().is_ok();
+    ensure!(!exists, "{} exists, and a token file is never overwritten: remove it, or choose another name", out.display());
+    files::create_secret(&out, format!("{secret}\n").as_bytes()).context(UnusableFile::new("write", &out))?;
+    let token = Token { name, hash: TokenHash::of(secret.as_bytes()), scopes };
+    let entry = listing::token_table(&token);
+    match format {
+        Format::Text => {
+            print!("{entry}");
+            eprintln!("bruit: the token is in {}; add its entry to the end of the agent's settings, and reload", out.display());
+        }
+        Format::Json => {
+            let scopes: Vec<String> = token.scopes.iter().map(ToString::to_string).collect();
+            let (hash, file) = (token.hash.to_string(), out.to_string_lossy());
+            output::json(&json!({ "name": token.name, "hash": hash, "scopes": scopes, "file": file, "entry": entry }));
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}

@@ -1,0 +1,125 @@
+//! Reloads that change the tokens or the certificate.
+
+use super::{Site, assert_contains, finish, lacks_curl};
+use crate::handle::Process;
+use crate::wait::{TIMEOUT, until};
+use std::io::{Read, Write};
+use std::net::TcpStream;
+
+#[test]
+fn revoking_or_narrowing_a_token_ends_only_the_affected_streams() {
+    let site = Site::new(&[("narrowed", "read,execute:queries"), ("revoked", "read")]);
+    let _agent = site.start();
+    site.run("kv put key 1", 0);
+    let spawn =
+        |(i, (token, line)): (usize, &(&str, &str))| Process::spawn(&site.machine, &i.to_string(), &mut site.remote(token, line));
+    let commands = [
+        ("narrowed", "monitor"),
+        ("narrowed", "handle query -- true"),
+        ("revoked", "handle user -- true"),
+        ("revoked", "monitor"),
+        ("revoked", "kv watch"),
+        ("revoked", "watch kv -- cat"),
+    ];
+    let mut running: Vec<Process> = commands.iter().enumerate().map(spawn).collect();
+    running[1..3].iter().for_each(|handler| handler.wait_for_log("ready on agent a"));
+    until("all streams are open", || {
+        site.run("event before", 0);
+        site.run("kv put key 2", 0);
+        running[3..].iter().chain(&running[..1]).all(|process| !process.output().is_empty())
+    });
+
+    site.edit(", \"execute:queries\"", "");
+    site.write("bruit.toml", site.read("bruit.toml").split("[tokens.\"revoked\"]").next().unwrap());
+    assert_contains(&site.run("reload", 0), "tokens");
+    for (process, (token, line)) in running.iter_mut().zip(commands).skip(1) {
+        assert_eq!(process.exit_code(), Some(4), "{line}: {}", process.log());
+        assert_contains(&process.log(), if token == "revoked" { "has been revoked" } else { "`execute:queries`" });
+    }
+    site.run("event after", 0);
+    running[0].wait_for_output("after");
+}
+
+/// Reads from a connection up to and including `end`.
+fn read_until(connection: &mut TcpStream, end: &str) -> String {
+    let (mut bytes, mut byte) = (Vec::new(), [0]);
+    while !bytes.ends_with(end.as_bytes()) {
+        connection.read_exact(&mut byte).unwrap_or_else(|e| panic!("{e}: {}", String::from_utf8_lossy(&bytes)));
+        bytes.extend(byte);
+    }
+    String::from_utf8(bytes).unwrap()
+}
+
+#[test]
+fn first_token_closes_open_connections_and_removing_the_last_keeps_them_closed() {
+    let site = Site::new(&[]);
+    let (address, entry) = (format!("127.0.0.1:{}", site.port), site.generate("root", "admin"));
+    let configure = |rest: &str| site.write("bruit.toml", format!("http = '{address}'\n{rest}"));
+    configure("");
+    let agent = site.start();
+    let send = |connection: &mut TcpStream, request: &str| {
+        connection.set_read_timeout(Some(TIMEOUT)).unwrap();
+        write!(connection, "{request} HTTP/1.1\r\nHost: {address}\r\n\r\n").unwrap();
+        read_until(connection, "\r\n\r\n")
+    };
+    let [mut stream, mut kept_alive] = [(); 2].map(|()| TcpStream::connect(&address).unwrap());
+    assert_contains(&send(&mut stream, "GET /v1/stream"), " 200 ");
+    configure(&entry);
+    assert_contains(&send(&mut kept_alive, "POST /v1/reload"), " 200 ");
+    let refusal = send(&mut kept_alive, "GET /v1/members");
+    assert!(refusal.contains(" 401 ") && refusal.contains("www-authenticate: Bearer"), "{refusal}");
+    assert_contains(&read_until(&mut stream, "\r\n0\r\n\r\n"), ": denied: this request needs a token with the scope `read`");
+
+    let with_token = |line: &str, code| site.run(&format!("{line} --agent {address} --token-file root.token"), code);
+    configure("");
+    with_token("reload", 0);
+    site.run("reload", 0);
+    with_token("members", 4);
+    site.run(&format!("members --agent {address}"), 4);
+    configure("http_auth = 'off'");
+    site.run("reload", 0);
+    site.run(&format!("leave --agent {address}"), 0);
+    assert_contains(&agent.wait().1, "the last token was removed");
+}
+
+#[test]
+fn reload_rereads_the_certificate_and_keeps_the_old_one_if_it_is_bad() {
+    if lacks_curl() {
+        return;
+    }
+    let site = Site::new(&[("viewer", "read")]);
+    let _agent = site.start();
+    let assert_serves = |year: &str, expiry: &str| {
+        assert_contains(
+            &site.curl(Some("viewer"), &["GET /metrics"])[0].1,
+            &format!("\nbruit_tls_certificate_expiry_seconds {expiry}\n"),
+        );
+        let mut curl = std::process::Command::new("curl");
+        let handshake = finish(curl.args(["-v", "--noproxy", "*", "--cacert", &site.machine.path("ca.pem"), &site.url()]), 0);
+        assert!(handshake.lines().any(|line| line.contains("expire date") && line.contains(year)), "{handshake}");
+    };
+    assert_serves("2100", "4102444800");
+    let old_key = site.read("key.pem");
+    site.issue(2101);
+    assert_contains(&site.run("reload", 0), "tls_cert");
+    assert_serves("2101", "4133980800");
+
+    let assert_refused = |cause: &str| {
+        for line in ["config validate -c bruit.toml", "reload"] {
+            assert_contains(&site.run(line, 78), cause);
+        }
+    };
+    site.write("key.pem", old_key);
+    assert_refused("key.pem: the key does not match");
+    site.write("cert.pem", &site.read("cert.pem")[..200]);
+    assert_refused("truncated");
+    site.write("cert.pem", "");
+    assert_refused("no `BEGIN CERTIFICATE`");
+    site.issue(2001);
+    assert_refused("expired at 2001-01-01");
+    site.edit("tls_cert = 'cert.pem'\n", "");
+    assert_refused("tls_key is set, but tls_cert is not");
+    site.edit("tls_key = 'key.pem'\n", "");
+    assert_contains(&site.run("reload", 78), "the running agent serves TLS");
+    assert_serves("2101", "4133980800");
+}

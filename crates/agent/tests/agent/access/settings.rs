@@ -1,0 +1,47 @@
+//! Validation of the tokens, and the warnings about an exposed listener.
+
+use super::{Site, assert_contains};
+use std::os::unix::fs::PermissionsExt;
+
+#[test]
+fn invalid_token_fails_validation() {
+    let site = Site::new(&[]);
+    let entry = site.generate("ci", "read");
+    let hash = entry.split('"').nth(3).unwrap();
+    for (settings, cause) in [
+        (entry.replace("read", "reed"), "unknown scope `reed`"),
+        (entry.replace("read", "write:kv:app/*"), "not a pattern"),
+        (entry.replace("scopes", "scope"), "unknown field `scope`"),
+        (entry.replace("\"read\"", ""), "`scopes` is missing or empty"),
+        (entry.replace(hash, &site.secret("ci")), "not the token itself"),
+        (entry.clone() + &entry.replace("\"ci\"", "copy"), "the same hash as `ci`"),
+        (entry.replace("\"ci\"", "\"two words\""), "a token's name"),
+        (format!("http_auth = 'off'\n{entry}"), "would protect nothing"),
+    ] {
+        site.configure(&settings);
+        let errors = site.run("config validate -c bruit.toml", 78);
+        assert_contains(&errors, cause);
+        assert!(!errors.contains(&site.secret("ci")), "{errors}");
+    }
+}
+
+#[test]
+fn generated_token_is_private_and_never_overwritten() {
+    let site = Site::new(&[("ci", "read")]);
+    assert_eq!(std::fs::metadata(site.machine.path("ci.token")).unwrap().permissions().mode() & 0o777, 0o600);
+    assert_contains(&site.run("tokens generate ci --scope read --out ci.token", 1), "never overwritten");
+    assert_contains(&site.run("tokens generate ci --scope reed --out new.token", 2), "unknown scope");
+    site.write("shown.toml", site.run("config show -c bruit.toml", 0));
+    assert_eq!(site.run("config show -c shown.toml", 0), site.read("shown.toml"));
+}
+
+#[test]
+fn listener_beyond_loopback_warns_unless_it_has_tokens_and_tls() {
+    let site = Site::new(&[("ci", "read")]);
+    let validate = |flags: &str| site.run(&format!("config validate {flags}"), 0);
+    assert_contains(&validate("--http 0.0.0.0:0"), "anyone who can reach it can read the whole key-value store");
+    assert_contains(&validate("--http 0.0.0.0:0 --http-auth require"), "has no certificate");
+    for flags in ["--http 127.0.0.1:0", "--http 0.0.0.0:0 -c bruit.toml"] {
+        assert_eq!(validate(flags), "the settings are valid\n");
+    }
+}

@@ -1,0 +1,85 @@
+// The page of an agent that serves TLS and requires tokens.
+
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { after, afterEach, before, test } from "node:test";
+import { agent, command, freePort, machine } from "./bruit.mjs";
+import { nodes, open, shot, until, violations } from "./browser.mjs";
+
+const SCOPES = { editor: "read,write:kv:app/", viewer: "read", blind: "write" };
+const entries = {};
+let here, browser, server, address;
+
+const path = (name) => join(here.folder, name);
+const secret = (name) => readFileSync(path(name), "utf8").trim();
+const configure = (...names) => writeFileSync(path("bruit.toml"), names.map((name) => entries[name]).join(""));
+
+before(async () => {
+  [here, browser] = [machine(), await open()];
+  const [cert, key, port] = [path("cert.pem"), path("key.pem"), freePort()];
+  const request = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=localhost".split(" ");
+  execFileSync("openssl", [...request, "-out", cert, "-keyout", key], { stdio: "ignore" });
+  for (const [name, scopes] of Object.entries(SCOPES))
+    entries[name] = command(here, "tokens", "generate", name, "--scope", scopes, "--out", path(name));
+  configure(...Object.keys(SCOPES));
+  server = await agent(here, "a", port, "-c", path("bruit.toml"), "--tls-cert", cert, "--tls-key", key);
+  address = `https://localhost:${port}`;
+  command(here, "wait", "--ready");
+  for (const name of ["app/colour", "other"]) command(here, "kv", "put", name, "blue");
+});
+afterEach(() => browser.closePages());
+after(async () => {
+  await browser?.close();
+  await server?.stop();
+  here?.clear();
+});
+
+async function signIn(page, token) {
+  await page.getByLabel("Token", { exact: true }).fill(token);
+  await page.getByRole("button", { name: "Sign in" }).click();
+}
+
+test("the page asks for a token, streams with it, and asks again when it is revoked", async () => {
+  const urls = [];
+  const prepare = (page) => page.on("request", (request) => urls.push(request.url()));
+  const page = await browser.visit(`${address}/#cluster`, { prepare });
+  await signIn(page, "wrong");
+  await page.getByText("does not accept this token").waitFor();
+  await shot(page, "tokens-sign-in");
+  assert.deepEqual(await violations(page), []);
+  await signIn(page, secret("blind"));
+  await page.getByText("lacks the scope read").waitFor();
+
+  await signIn(page, ` ${secret("viewer")} `);
+  await nodes(page, 1, "alive");
+  await page.locator('body[data-connection="live"]').waitFor();
+  command(here, "event", "streamed");
+  await until(async () => /streamed/.test(await page.locator("#events").textContent()), "the event");
+  const stored = await page.evaluate(() => JSON.stringify([location.href, document.cookie, localStorage, sessionStorage]));
+  for (const text of [stored, await page.content(), ...urls]) assert.ok(!text.includes(secret("viewer")), text);
+
+  configure("editor", "blind");
+  command(here, "reload");
+  await page.getByText("has been revoked").waitFor();
+  assert.deepEqual(page.faults.filter((fault) => !/status of 401/.test(fault)), []);
+});
+
+test("only the keys under the token's prefix can be edited", async () => {
+  const page = await browser.visit(`${address}/#kv?key=other`);
+  await signIn(page, secret("editor"));
+  await page.getByText("Your token may not change this key").waitFor();
+  assert.equal(await page.getByRole("button", { name: /^(Edit|Delete)$/ }).count(), 0);
+  await shot(page, "tokens-keys");
+
+  await page.evaluate(() => (location.hash = "#kv?key=app/colour"));
+  await page.getByRole("button", { name: "Edit", exact: true }).click();
+  await page.locator("#view-kv textarea").fill("green");
+  await page.getByRole("button", { name: "Save" }).click();
+  await until(() => command(here, "kv", "get", "app/colour").trim() === "green", "the new value");
+
+  await page.getByRole("button", { name: "Edit", exact: true }).waitFor();
+  await page.getByRole("button", { name: "Sign out editor" }).click();
+  await page.getByRole("button", { name: "Sign in" }).waitFor();
+});

@@ -1,0 +1,147 @@
+//! The server's side of TLS.
+
+use super::problem::{Problem, TLS_REQUIRED};
+use super::server::Io;
+use axum::Router;
+use axum::http::StatusCode;
+use rustls::crypto::CryptoProvider;
+use rustls::pki_types::pem::{self, PemObject};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::{InconsistentKeys, ServerConfig};
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::{fmt, io};
+use tokio::io::{AsyncBufReadExt, BufReader};
+use tokio_rustls::TlsAcceptor;
+
+/// The first byte of a TLS connection: the content type of a handshake record (RFC 8446 section 5.1).
+const HANDSHAKE_RECORD: u8 = 22;
+
+/// A certificate chain and its private key.
+#[derive(Clone)]
+pub struct Certificate {
+    chain: Vec<CertificateDer<'static>>,
+    validity: RangeInclusive<SystemTime>,
+    acceptor: TlsAcceptor,
+}
+
+/// The reason that a certificate cannot be used, by the file that is at fault.
+#[derive(Debug)]
+pub enum BadCertificate {
+    /// The chain is invalid.
+    Chain(String),
+    /// The key is invalid, or belongs to another certificate.
+    Key(String),
+}
+
+/// The outcome of a handshake.
+pub(super) enum Accepted {
+    Tls(Box<dyn Io>),
+    /// The client did not start a handshake. No byte has been consumed.
+    Plaintext(Box<dyn Io>),
+}
+
+/// Returns the cryptography for both sides of TLS.
+#[allow(deprecated, reason = "ring has no post-quantum key exchange, but deny.toml rules out aws-lc, which has")]
+pub fn crypto_provider() -> Arc<CryptoProvider> {
+    Arc::new(rustls::crypto::ring::default_provider())
+}
+
+/// Parses all certificates of a PEM file.
+///
+/// # Errors
+/// Returns the reason if the file is malformed or has no certificate.
+pub fn pem_certificates(text: &str) -> Result<Vec<CertificateDer<'static>>, String> {
+    match CertificateDer::pem_slice_iter(unindent(text).as_bytes()).collect::<Result<Vec<_>, _>>() {
+        Ok(all) if all.is_empty() => Err("it has no `BEGIN CERTIFICATE` section: give a PEM file".into()),
+        Ok(all) if all.iter().any(|certificate| validity(certificate).is_none()) => {
+            Err("a certificate in it is malformed".into())
+        }
+        Ok(all) => Ok(all),
+        Err(error) => Err(describe(&error).into()),
+    }
+}
+
+/// Returns the period in which a certificate is valid, or `None` if it is malformed.
+pub fn validity(certificate: &[u8]) -> Option<RangeInclusive<SystemTime>> {
+    let (_, parsed) = x509_parser::parse_x509_certificate(certificate).ok()?;
+    let time = |time: x509_parser::time::ASN1Time| UNIX_EPOCH + Duration::from_secs(time.timestamp().try_into().unwrap_or(0));
+    Some(time(parsed.validity().not_before)..=time(parsed.validity().not_after))
+}
+
+/// Removes the indentation that a file keeps when it is copied out of YAML.
+fn unindent(text: &str) -> String {
+    text.lines().flat_map(|line| [line.trim(), "\n"]).collect()
+}
+
+/// Describes an error without quoting the file, which may hold a key.
+fn describe(error: &pem::Error) -> &'static str {
+    match error {
+        pem::Error::NoItemsFound => "it has no `BEGIN PRIVATE KEY` section: give a PEM file",
+        pem::Error::MissingSectionEnd { .. } => "a PEM section has no END line: the file may be truncated",
+        _ => "it is not valid PEM",
+    }
+}
+
+impl Certificate {
+    /// Parses a chain, which starts with the server's own certificate, and its key. The dates are not checked.
+    ///
+    /// # Errors
+    /// Fails if either is malformed, or if they do not belong together.
+    pub fn from_pem(chain: &str, key: &str) -> Result<Certificate, BadCertificate> {
+        let chain = pem_certificates(chain).map_err(BadCertificate::Chain)?;
+        let validity = validity(&chain[0]).expect("the certificate has been parsed");
+        let key = PrivateKeyDer::from_pem_slice(unindent(key).as_bytes()).map_err(|error| {
+            let encrypted = "the key is protected by a passphrase: remove it with `openssl pkey`";
+            BadCertificate::Key(if key.contains("ENCRYPTED") { encrypted } else { describe(&error) }.into())
+        })?;
+        let builder = ServerConfig::builder_with_provider(crypto_provider());
+        let builder = builder.with_safe_default_protocol_versions().expect("the provider supports the default versions");
+        let mut config = builder.with_no_client_auth().with_single_cert(chain.clone(), key).map_err(|error| match error {
+            rustls::Error::InconsistentKeys(InconsistentKeys::KeyMismatch) => {
+                BadCertificate::Key("the key does not match the first certificate in tls_cert".into())
+            }
+            rustls::Error::InvalidCertificate(why) => {
+                BadCertificate::Chain(format!("the certificate is not valid X.509 version 3 with a subjectAltName: {why}"))
+            }
+            _ => BadCertificate::Key("the key is not RSA of 2048 to 4096 bits, ECDSA P-256 or P-384, or Ed25519".into()),
+        })?;
+        config.alpn_protocols = vec![b"http/1.1".to_vec()];
+        Ok(Certificate { chain, validity, acceptor: TlsAcceptor::from(Arc::new(config)) })
+    }
+
+    /// Returns the period in which the server's own certificate is valid.
+    pub fn validity(&self) -> &RangeInclusive<SystemTime> {
+        &self.validity
+    }
+
+    /// Performs the handshake. The connection buffers at most `buffer_size` bytes for a slow reader.
+    pub(super) async fn accept(&self, stream: Box<dyn Io>, buffer_size: usize) -> io::Result<Accepted> {
+        // Reads that are larger than the buffer bypass it.
+        let mut stream = BufReader::with_capacity(1, stream);
+        if stream.fill_buf().await?.first() != Some(&HANDSHAKE_RECORD) {
+            return Ok(Accepted::Plaintext(Box::new(stream)));
+        }
+        let stream = self.acceptor.accept_with(stream, |connection| connection.set_buffer_limit(Some(buffer_size))).await?;
+        Ok(Accepted::Tls(Box::new(stream)))
+    }
+}
+
+/// The key is not compared, because it must match the chain.
+impl PartialEq for Certificate {
+    fn eq(&self, other: &Certificate) -> bool {
+        self.chain == other.chain
+    }
+}
+
+impl fmt::Debug for Certificate {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Certificate").field("validity", &self.validity).finish_non_exhaustive()
+    }
+}
+
+/// Returns the router for a client that sends plain HTTP to a TLS port.
+pub(super) fn plaintext_refusal() -> Router {
+    Router::new().fallback(async || Problem::new(StatusCode::BAD_REQUEST, TLS_REQUIRED, "this port serves TLS: use https://"))
+}
