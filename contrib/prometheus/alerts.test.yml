@@ -174,3 +174,47 @@ tests:
             exp_annotations:
               summary: "a and another member have different hash rings"
               description: "A key can have two owners. Compare `bruit ring ls` on several agents."
+
+  - interval: 1m
+    input_series:
+      - { series: 'bruit_service_healthy_instances{job="bruit", instance="a", service="web"}', values: 2 0x10 }
+      - { series: 'bruit_service_healthy_instances{job="bruit", instance="a", service="db"}', values: 0x10 }
+      - { series: 'bruit_service_healthy_instances{job="bruit", instance="b", service="db"}', values: 1x10 }
+    alert_rule_test:
+      - { alertname: BruitServiceUnavailable, eval_time: 2m }
+      - alertname: BruitServiceUnavailable
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: { job: bruit, service: web, severity: critical }
+            exp_annotations:
+              summary: "The service web has no healthy instance in bruit"
+              description: "`bruit service ls` on its nodes shows why their checks fail."
+
+  - interval: 1m
+    input_series:
+      - { series: 'bruit_dns_responses_total{job="bruit", instance="a", code="servfail"}', values: 0+10x15 }
+      - { series: 'bruit_dns_responses_total{job="bruit", instance="a", code="noerror"}', values: 0+90x15 }
+      - { series: 'bruit_dns_responses_total{job="bruit", instance="b", code="servfail"}', values: 0+1x15 }
+      - { series: 'bruit_dns_responses_total{job="bruit", instance="b", code="noerror"}', values: 0+99x15 }
+    alert_rule_test:
+      - { alertname: BruitDnsFailing, eval_time: 4m }
+      - alertname: BruitDnsFailing
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: { job: bruit, instance: a, severity: warning }
+            exp_annotations:
+              summary: "a fails over 5 % of its DNS queries"
+              description: "It has no current list of services. `bruit health` on that agent prints the cause and the remedy."
+
+  - interval: 1m
+    input_series:
+      - { series: 'bruit_tls_certificate_expiry_seconds{job="bruit", instance="a"}', values: 1209900x10 }
+    alert_rule_test:
+      - { alertname: BruitCertificateExpiring, eval_time: 4m }
+      - alertname: BruitCertificateExpiring
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: { job: bruit, instance: a, severity: warning }
+            exp_annotations:
+              summary: "The TLS certificate of a expires within 14 days"
+              description: "Replace the certificate and run `bruit reload`."

@@ -112,3 +112,32 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} and another member have different hash rings"
           description: "A key can have two owners. Compare `bruit ring ls` on several agents."
+
+      # A service whose instances have all been removed has no samples. Add a rule with absent() for each one that must exist.
+      - alert: BruitServiceUnavailable
+        expr: max by (job, service) (bruit_service_healthy_instances) == 0
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The service {{ $labels.service }} has no healthy instance in {{ $labels.job }}"
+          description: "`bruit service ls` on its nodes shows why their checks fail."
+
+      - alert: BruitDnsFailing
+        expr: |
+          sum by (job, instance) (rate(bruit_dns_responses_total{code="servfail"}[5m]))
+          / sum by (job, instance) (rate(bruit_dns_responses_total[5m])) > 0.05
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} fails over 5 % of its DNS queries"
+          description: "It has no current list of services. `bruit health` on that agent prints the cause and the remedy."
+
+      - alert: BruitCertificateExpiring
+        expr: bruit_tls_certificate_expiry_seconds - time() < 14 * 86400
+        labels:
+          severity: warning
+        annotations:
+          summary: "The TLS certificate of {{ $labels.instance }} expires within 14 days"
+          description: "Replace the certificate and run `bruit reload`."

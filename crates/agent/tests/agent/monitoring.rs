@@ -2,9 +2,10 @@
 
 use crate::debian::{have, run, skipped};
 use crate::house::repository::{assert_none, root};
-use crate::machine::{Machine, assert_exit};
+use crate::machine::Machine;
 use crate::metrics_listener::request;
 use crate::share;
+use crate::wait::until;
 use serde_json::{Value, json};
 use std::process::Command;
 use yaml_rust2::{Yaml, YamlLoader};
@@ -43,21 +44,34 @@ fn selectors(query: &str) -> Vec<(&str, Vec<String>)> {
     starts.map(selector).collect()
 }
 
-/// Returns the metrics of agents that together run every feature.
-fn scrape(machine: &Machine) -> String {
-    let features: [&[&str]; 2] = [&["--ring", "ready"], &["--membership", "partial"]];
-    let scrape = |(name, args): (&str, &[&str])| {
-        let address = share::address();
-        let _agent = machine.start(name, &[&["--metrics", &address], args].concat());
-        assert_exit(&machine.bruit(&["wait", "--agent", name, "--timeout", "2m"]), 0);
-        request(&address, "GET", "/metrics").1
-    };
-    ["a", "b"].into_iter().zip(features).map(scrape).collect()
+/// Starts an agent, and returns its metrics once they contain `awaited`.
+fn scrape(machine: &Machine, name: &str, args: &[&str], awaited: &str) -> String {
+    let (address, mut page) = (share::address(), String::new());
+    let _agent = machine.start(name, &[&["--metrics", &address], args].concat());
+    until(awaited, || {
+        page = request(&address, "GET", "/metrics").1;
+        page.contains(awaited)
+    });
+    page
+}
+
+/// Returns the metrics of two agents that together run every feature.
+fn all_metrics() -> String {
+    let machine = Machine::new();
+    let [settings, certificate, key] = ["bruit.toml", "cert.pem", "key.pem"].map(|name| machine.path(name));
+    let issued = rcgen::generate_simple_self_signed(["localhost".into()]).expect("a certificate");
+    std::fs::write(&certificate, issued.cert.pem()).expect("a file");
+    std::fs::write(&key, issued.signing_key.serialize_pem()).expect("a file");
+    std::fs::write(&settings, "ring = 'ready'\n[services.web]\nport = 8080\n").expect("a file");
+    let (dns, http) = (share::address(), share::address());
+    let full = ["-c", &settings, "--dns", &dns, "--http", &http, "--tls-cert", &certificate, "--tls-key", &key];
+    scrape(&machine, "a", &full, "\nbruit_service_instances{")
+        + &scrape(&machine, "b", &["--membership", "partial"], "\nbruit_ready 1")
 }
 
 #[test]
 fn agents_export_every_metric_of_the_rules_and_the_dashboard() {
-    let page = scrape(&Machine::new());
+    let page = all_metrics();
     let mut queries = panel_queries();
     queries.extend(alerts().iter().map(|alert| alert["expr"].as_str().expect("an expression").to_owned()));
     let selectors: Vec<_> = queries.iter().flat_map(|query| selectors(query)).collect();
