@@ -2,7 +2,7 @@
 
 use super::definition::Verification;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 use std::sync::{Arc, LazyLock};
@@ -24,8 +24,7 @@ static ROOTS: LazyLock<watch::Receiver<Option<Arc<RootCertStore>>>> = LazyLock::
 
 /// Performs the handshake. The error is the reason for the failed check.
 pub(super) async fn connect(stream: TcpStream, host: &str, verification: Verification) -> Result<TlsStream<TcpStream>, String> {
-    #[allow(deprecated, reason = "ring has no post-quantum key exchange, but deny.toml rules out aws-lc, which has")]
-    let provider = Arc::new(ring::default_provider());
+    let provider = bruit_http::crypto_provider();
     let algorithms = provider.signature_verification_algorithms;
     let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     let builder = builder.expect("the provider supports the default versions");
