@@ -22,8 +22,8 @@ use tracker::Tracker;
 
 /// The maximum number of services on a node. They take at most 64 of its 256 keys of endpoint state, and 37 of its 64 KiB.
 pub const MAX_SERVICES_PER_NODE: usize = 64;
-/// The number of instances on live members at which further registrations are refused. Every node holds all of them: about 5 MB
-/// without tags.
+/// The number of instances on live members at which further registrations are refused. Every node holds all of them, each in at
+/// most 576 bytes of endpoint state and once more in its catalog.
 pub const MAX_INSTANCES: usize = 10_000;
 /// The default for how long a node that has lost all its peers at once keeps its last catalog.
 pub const DEFAULT_STALE_FOR: Duration = Duration::from_secs(300);

@@ -251,7 +251,9 @@ pub enum CallError {
     NotRemoved(#[from] bruit_stacks::state::NotRemoved),
     /// The write or removal would change a key of endpoint state that a protocol uses.
     #[cfg(feature = "state")]
-    #[error("cannot change state key {0}: it is reserved, because nodes announce their protocols with it; use another name")]
+    #[error(
+        "cannot change state key {0}: it is reserved, because nodes announce their protocols and services with it; use another name"
+    )]
     ReservedKey(bruit_stacks::state::Key),
     /// Endpoint state is not enabled on this node.
     #[error("endpoint state is not enabled; call `Builder::state`")]

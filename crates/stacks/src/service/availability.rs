@@ -23,7 +23,7 @@ const MERGE_WINDOW: Duration = Duration::from_secs(1);
 const RETURN_TIMEOUT: Duration = Duration::from_secs(5);
 /// Above this many awaited members, their state is checked at intervals instead of in every turn.
 const MAX_SCANNED_PER_TURN: usize = 64;
-const SCAN_INTERVAL: Duration = Duration::from_millis(20);
+const SCAN_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Phase {

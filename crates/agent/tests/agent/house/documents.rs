@@ -121,7 +121,9 @@ fn manual() -> Vec<TextFile> {
 fn rust_blocks_of_the_manual_are_compiled() {
     let compiled = |path: &str| {
         path.contains("/examples/")
-            || ["lib.rs", "testkit.rs", "features/query.rs"].iter().any(|f| path == format!("crates/bruit/src/{f}"))
+            || ["lib.rs", "testkit.rs", "features/query.rs", "features/service.rs"]
+                .iter()
+                .any(|f| path == format!("crates/bruit/src/{f}"))
     };
     let lines = |text: &str| -> Vec<String> {
         let bare = text.lines().map(|l| l.trim_start_matches("//!").trim());

@@ -2,9 +2,13 @@
 
 use super::simulated::{answer, current, large_services, lossy, observe, secs, settle, web_cluster};
 use super::web;
+use bruit::proto::{Origin, Path, Protocol};
 use bruit::service::{MAX_INSTANCES, MAX_SERVICES_PER_NODE, Service, ServiceError, Status};
+use bruit::stacks::beside::Message;
+use bruit::stacks::{state, swim};
 use bruit::testkit::{Cluster, converged};
-use bruit::{CallError, Endpoint, Key, Schema, StateConfig};
+use bruit::{CallError, Endpoint, Key, Record, Schema, StateConfig, Tags, Value};
+use std::sync::Arc;
 use std::time::Duration;
 
 fn numbered(i: usize) -> Service {
@@ -137,30 +141,35 @@ fn failure_is_published_although_the_state_is_full() {
     settle(&mut cluster, 0..2, &current([0]));
 }
 
-/// Peers that run other software may exceed the limit of a node, which lets 40 of them fill the cluster.
+/// Makes node 0 receive the record and state of a member with `count` services. Simulating many such members would be slow.
+fn add_member(cluster: &mut Cluster, number: usize, count: usize) {
+    let address = cluster.world().address(0);
+    let record = Arc::new(Record::new(&format!("member-{number}"), 1, vec![address], Tags::default()).unwrap());
+    let (node, value) = (record.id(), |version| Value { value: "service/1 00000001 80 passing".into(), version, stamp: None });
+    let values = (1..=count as u64).map(|i| (Key::own(&format!("@s{i}")), value(i + 1))).collect();
+    let delta = state::Delta { node, generation: 1, status: state::Status::Running, above: 0, heartbeat: 1, age: 0, values };
+    let alive = swim::Message::Update(swim::Update::Alive { incarnation: 0, record });
+    for message in [Message::Swim(alive), Message::Also(state::Message::News(delta))] {
+        cluster.command(0, |full, cx| full.on_message(cx, Origin { peer: Some(node), path: Path::new(0, None) }, message));
+    }
+}
+
 #[test]
 fn cluster_limit_is_enforced_and_a_change_copies_only_its_service() {
-    let mut cluster = web_cluster(40, 1);
-    for i in 0..40 {
-        let value = cluster.node(i).state().get(&format!("node-{i:03}"), "@web").unwrap().unwrap().value;
-        (1..MAX_INSTANCES / 40).for_each(|n| write_unchecked(&mut cluster, i, &format!("@s{n}"), &value));
-    }
-    let is_full = |cluster: &mut Cluster| cluster.node(0).services().catalog().unwrap().len() == MAX_INSTANCES;
-    cluster.wait_for(is_full).expect("all instances arrive");
-    let before = cluster.node(0).services().catalog().unwrap();
-    cluster.node(0).services().register(web().with_status(Status::Failing)).unwrap();
-    let after = cluster.node(0).services().catalog().unwrap();
-    assert_eq!(
-        Vec::from_iter(after.names().filter(|name| !std::ptr::eq(before.instances(name), after.instances(name)))),
-        ["web"]
-    );
+    let mut cluster = Cluster::new(1).services();
+    (0..MAX_INSTANCES / 50).for_each(|number| add_member(&mut cluster, number, if number == 0 { 49 } else { 50 }));
+    let mut node = cluster.node(0);
+    node.services().register(web()).unwrap();
+    assert_eq!(node.services().register(numbered(1)), Err(ServiceError::TooManyInstances));
 
-    let joiner = cluster.world().add();
-    cluster.world().start(joiner);
-    let contact = cluster.world().contact(joiner, 0);
-    cluster.command(joiner, |full, cx| full.join(cx, &[contact]));
-    cluster.wait_for(|cluster| cluster.node(joiner).services().catalog().is_ok()).expect("the new node syncs");
-    assert_eq!(cluster.node(joiner).services().register(web()), Err(ServiceError::TooManyInstances));
+    let before = node.services().catalog().unwrap();
+    node.services().register(web().with_status(Status::Failing)).unwrap();
+    let after = node.services().catalog().unwrap();
+    let copied = after.names().filter(|name| !std::ptr::eq(before.instances(name), after.instances(name)));
+    assert_eq!((after.len(), Vec::from_iter(copied)), (MAX_INSTANCES, vec!["web"]));
+
+    cluster.command(0, |full, cx| full.force_leave(cx, "member-7", true)).unwrap();
+    cluster.node(0).services().register(numbered(1)).unwrap();
 }
 
 #[test]
@@ -189,6 +198,5 @@ fn status_change_reaches_64_nodes_within_20_ms() {
         let is_known = |full: &bruit::Full| !full.catalog().unwrap().instances("web")[failed as usize].is_healthy();
         let elapsed = cluster.world().run_until(secs(5), |world| (0..64).all(|i| is_known(world.protocol(i))));
         assert!(elapsed.is_some_and(|elapsed| elapsed <= Duration::from_millis(20)), "{elapsed:?}");
-        println!("{elapsed:?}");
     }
 }
