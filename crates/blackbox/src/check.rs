@@ -11,6 +11,7 @@ mod queries;
 pub(crate) mod reception;
 mod register;
 pub(crate) mod ring;
+pub(crate) mod services;
 pub(crate) mod state;
 mod timeline;
 
@@ -53,6 +54,10 @@ pub(crate) enum Rule {
     QueryCompletion,
     KeyLockout,
     KeyRotation,
+    ServiceOwner,
+    ServiceOrder,
+    ServiceSync,
+    ServiceConvergence,
     HealthyReceives,
     Readiness,
     AgentExit,
@@ -93,6 +98,10 @@ impl Rule {
             Rule::QueryCompletion => ("query-completion", "after the faults end, a query from any node succeeds on all nodes"),
             Rule::KeyLockout => ("key-lockout", "however a rotation is interrupted, every node can decrypt every other"),
             Rule::KeyRotation => ("key-rotation", "a rotation waits for all nodes, and then leaves only its key, for good"),
+            Rule::ServiceOwner => ("service-owner", "registrations, removals and drains last as long as their node's data"),
+            Rule::ServiceOrder => ("service-order", "a node lists only registered instances, and never returns to an older one"),
+            Rule::ServiceSync => ("service-sync", "a node that does not know the services gives no list, not an empty one"),
+            Rule::ServiceConvergence => ("service-convergence", "after the faults end, all nodes give the same current list"),
             Rule::HealthyReceives => ("healthy-receives", "a node that reports itself healthy receives what its peers publish"),
             Rule::Readiness => ("readiness", "a node is ready unless a fault affects it, and a ready node serves reads"),
             Rule::AgentExit => ("agent-exit", "an agent exits when it is asked to, and only then"),
@@ -144,9 +153,17 @@ pub(crate) fn run(history: &History) -> Verdict {
     let mut verdict = Verdict::default();
     check_processes(history, &mut verdict);
     let timeline = Timeline::new(history);
-    for check in
-        [kv::check, events::check, state::check, ring::check, aggregates::check, queries::check, keys::check, reception::check]
-    {
+    for check in [
+        kv::check,
+        events::check,
+        state::check,
+        ring::check,
+        aggregates::check,
+        queries::check,
+        keys::check,
+        services::check,
+        reception::check,
+    ] {
         check(history, &timeline, &mut verdict);
     }
     verdict

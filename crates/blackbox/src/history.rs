@@ -7,6 +7,7 @@ pub(crate) mod kv;
 pub(crate) mod queries;
 pub(crate) mod reception;
 pub(crate) mod ring;
+pub(crate) mod services;
 pub(crate) mod state;
 
 use crate::faults::Fault;
@@ -43,6 +44,7 @@ pub(crate) enum Event {
     Ring(ring::Event),
     Aggregates(aggregates::Event),
     Queries(queries::Event),
+    Services(services::Event),
     Reception(reception::Reception),
     Keys(keys::Event),
 }
@@ -106,6 +108,7 @@ impl History {
                 Event::State(event) => (&mut operations, event.kind()),
                 Event::Ring(event) => (&mut operations, event.kind()),
                 Event::Aggregates(event) => (&mut operations, event.kind()),
+                Event::Services(event) => (&mut operations, event.kind()),
                 Event::Queries(event) => (&mut operations, event.kind()),
             };
             if let Some(kind) = kind {
@@ -130,6 +133,7 @@ impl fmt::Display for Entry {
             Event::Queries(queries::Event::Query { node, query, .. }) => write!(f, "at {node}: {query:?}"),
             Event::Queries(queries::Event::Run(run)) => write!(f, "query {run:?}"),
             Event::Keys(event) => event.fmt(f),
+            Event::Services(event) => write!(f, "services {event:?}"),
             Event::Reception(reception) => reception.fmt(f),
         }
     }

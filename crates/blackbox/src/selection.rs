@@ -10,11 +10,12 @@ pub(crate) enum Feature {
     Ring,
     Aggregates,
     Queries,
+    Services,
 }
 
 impl Feature {
-    pub(crate) const ALL: [Feature; 6] =
-        [Feature::Kv, Feature::Events, Feature::State, Feature::Ring, Feature::Aggregates, Feature::Queries];
+    pub(crate) const ALL: [Feature; 7] =
+        [Feature::Kv, Feature::Events, Feature::State, Feature::Ring, Feature::Aggregates, Feature::Queries, Feature::Services];
 
     pub(crate) fn name(self) -> &'static str {
         match self {
@@ -24,6 +25,7 @@ impl Feature {
             Feature::Ring => "ring",
             Feature::Aggregates => "aggregates",
             Feature::Queries => "queries",
+            Feature::Services => "services",
         }
     }
 }

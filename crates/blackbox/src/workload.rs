@@ -6,6 +6,7 @@ mod kv;
 mod queries;
 pub(crate) mod reception;
 mod ring;
+mod services;
 mod state;
 
 use crate::client::Client;
@@ -75,6 +76,7 @@ pub(crate) fn create(features: &[Feature], layout: &Layout) -> Result<Vec<Box<dy
             Feature::Ring => Box::new(ring::RingWorkload::new(layout)?),
             Feature::Aggregates => Box::new(aggregates::AggregatesWorkload),
             Feature::Queries => Box::new(queries::QueriesWorkload::new()?),
+            Feature::Services => Box::new(services::ServicesWorkload::default()),
         })
     };
     features.iter().map(create).collect()
