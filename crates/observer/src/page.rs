@@ -14,7 +14,7 @@ const FILES: Files = files![
     "connection.js" "route.js" "signin.js" "stream.js" "token.js"
     "dashboard/dashboard.css" "dashboard/dashboard.js" "dashboard/editor.js" "dashboard/entry.js" "dashboard/format.js"
     "dashboard/health.js" "dashboard/member.js" "dashboard/members.js" "dashboard/patch.js" "dashboard/resource.js"
-    "dashboard/store.js" "dashboard/types.js" "dashboard/value.js" "dashboard/widgets.js"
+    "dashboard/services.js" "dashboard/store.js" "dashboard/types.js" "dashboard/value.js" "dashboard/widgets.js"
 ];
 
 pub(super) async fn index() -> Result<impl IntoResponse, Problem> {

@@ -80,6 +80,11 @@ fn dashboard_members_and_health() {
 }
 
 #[test]
+fn dashboard_services() {
+    run_js_tests("services.mjs");
+}
+
+#[test]
 fn dashboard_key_value_browser() {
     run_js_tests("store.mjs");
 }

@@ -38,6 +38,7 @@ const feed = new Feed({
   onItem(item) {
     meter.spend(() => world.onItem(item));
     if (item.member) dashboard.onMemberChange(item.member.name);
+    if (item.key) dashboard.onStateChange(item.key);
   },
   onConnection: (connection) => world.onConnection(connection),
 });
@@ -97,7 +98,7 @@ function updateHeader() {
   say(byId("summary"), summed(world));
   bannered(world);
   tab("members").hidden = !isAgent;
-  tab("kv").hidden = !isAgent || partial;
+  for (const view of ["services", "kv"]) tab(view).hidden = !isAgent || partial;
   for (const view of ["exchange", "accusations"]) tab(view).hidden = partial;
   tab("ring").hidden = !world.ring;
 }

@@ -60,6 +60,7 @@
  * @property {number} [hop]
  * @property {string} [state]
  * @property {string} [node]
+ * @property {string} [key]
  * @property {Runs} [runs]
  * @property {number} [percent]
  * @property {Kept[]} [kept]

@@ -1,7 +1,8 @@
-// The operator's part of an agent's page: health checks, members and the key-value store. The demo does not have it.
+// The operator's part of an agent's page: health checks, members, services and the key-value store. The demo does not have it.
 
 import { HealthChecks } from "./health.js";
 import { MembersView } from "./members.js";
+import { ServicesView } from "./services.js";
 import { StoreView } from "./store.js";
 
 /** @import {Feed} from "../feed.js" */
@@ -9,7 +10,7 @@ import { StoreView } from "./store.js";
 /** @import {World} from "../world.js" */
 /** @import {Context} from "./types.js" */
 
-export const DASHBOARD_VIEWS = ["members", "kv"];
+export const DASHBOARD_VIEWS = ["members", "services", "kv"];
 /** Durations are redrawn this often. */
 const TICK_MS = 1_000;
 
@@ -20,8 +21,10 @@ export class Dashboard {
   #onChange = () => void (this.#renderAt = 0);
   #health = new HealthChecks(this.#onChange);
   #members = new MembersView(this.#onChange);
+  #services = new ServicesView(this.#onChange);
   #store = new StoreView(this.#onChange);
-  /** @type {MembersView | StoreView | null} */
+  #views = { members: this.#members, services: this.#services, kv: this.#store };
+  /** @type {MembersView | ServicesView | StoreView | null} */
   #view = null;
   #params = new URLSearchParams();
   #wasOnline = false;
@@ -35,7 +38,7 @@ export class Dashboard {
   /** @param {Route} route */
   show({ view, params }) {
     this.#params = params;
-    this.#view = view === "members" ? this.#members : view === "kv" ? this.#store : null;
+    this.#view = Object.entries(this.#views).find(([name]) => name === view)?.[1] ?? null;
     this.#view?.show(params);
     this.#onChange();
     this.frame();
@@ -44,17 +47,25 @@ export class Dashboard {
   /** Called when changes may have been missed, such as after a restart of the agent. */
   invalidate() {
     this.#members.invalidate(null);
+    this.#services.invalidate();
     this.#store.invalidate();
   }
 
   /** @param {string} name */
   onMemberChange(name) {
     this.#members.invalidate(name);
+    this.#services.invalidate();
+  }
+
+  /** @param {string} key A key of endpoint state. Those of service instances start with `@`. */
+  onStateChange(key) {
+    if (key.startsWith("@")) this.#services.invalidate();
   }
 
   /** @param {KeyboardEvent} event A press of Escape. In a form or a field it must not discard what the user has typed. */
   closeDetails({ target }) {
-    if (!(target instanceof Element && target.closest("form, input"))) this.#view?.pane.close();
+    const isTyping = target instanceof Element && target.closest("form, input");
+    if (!isTyping && this.#view && "pane" in this.#view) this.#view.pane.close();
   }
 
   /** Polls and renders. Browsers run no frames in a background tab, which therefore sends no requests. */
@@ -66,7 +77,7 @@ export class Dashboard {
     /** @type {Context} */
     const context = { params: this.#params, me: me ?? "", partial: latest.partial, online, now };
     this.#health.poll(context);
-    for (const view of [this.#members, this.#store]) view.poll(context, view === this.#view);
+    for (const view of Object.values(this.#views)) view.poll(context, view === this.#view);
     if (online === this.#wasOnline && performance.now() < this.#renderAt) return;
     this.#wasOnline = online;
     this.#renderAt = performance.now() + TICK_MS;

@@ -7,9 +7,7 @@ import { age, integer } from "./format.js";
 import { MemberDetails, tagList } from "./member.js";
 import { patch } from "./patch.js";
 import { Resource } from "./resource.js";
-import {
-  DetailsPane, literal, loadState, PAGE_SIZE, pageLink, placeholder, SearchField, statusLabel, tableArea,
-} from "./widgets.js";
+import { DetailsPane, literal, loadState, paginate, placeholder, SearchField, statusLabel, tableArea } from "./widgets.js";
 
 /** @import {Member} from "../types.js" */
 /** @import {Context} from "./types.js" */
@@ -82,16 +80,15 @@ export class MembersView {
   render(context) {
     const [members, status] = [this.#members.data, this.#params.get("status")];
     const matches = members ? this.#matches(members) : [];
-    const rows = status ? matches.filter((member) => member.status === status) : matches;
-    const pages = Math.max(1, Math.ceil(rows.length / PAGE_SIZE));
-    const page = Math.min(pages, Math.max(1, Math.floor(Number(this.#params.get("page"))) || 1));
+    const selected = status ? matches.filter((member) => member.status === status) : matches;
+    const { rows, links } = paginate(selected, "members", this.#params);
     patch(this.#statuses, ...(members ? ["", ...STATUSES].map((status) => this.#statusLink(status, matches)) : []));
-    patch(this.#pager, ...(pages > 1 ? this.#pageLinks(page, pages, rows.length) : []));
+    patch(this.#pager, ...links);
     patch(
       this.#table,
       loadState(this.#members, context),
       context.partial ? h("p", { class: "soft note" }, "With partial membership, an agent lists only its neighbours.") : null,
-      rows.length > 0 ? this.#rows(rows.slice((page - 1) * PAGE_SIZE, page * PAGE_SIZE), context) : null,
+      rows.length > 0 ? this.#rows(rows, context) : null,
       members && rows.length === 0 ? placeholder("No member matches", h("a", { href: href("members") }, "Show all")) : null,
     );
     if (this.#params.has("member")) this.#details.render(context, this.#members, this.#selected());
@@ -143,13 +140,6 @@ export class MembersView {
       `${status || "all"} `,
       h("b", { class: count > 0 && status ? status : null }, integer(count)),
     );
-  }
-
-  /** @param {number} page @param {number} pages @param {number} total */
-  #pageLinks(page, pages, total) {
-    const url = (/** @type {number} */ to) => (to < 1 || to > pages ? null : this.#url({ page: to > 1 ? String(to) : null }));
-    const range = `${integer((page - 1) * PAGE_SIZE + 1)}–${integer(Math.min(total, page * PAGE_SIZE))} of ${integer(total)}`;
-    return [h("span", { class: "soft" }, range), pageLink("Previous", url(page - 1)), pageLink("Next", url(page + 1))];
   }
 
   /** @param {Member[]} members @param {Context} context */

@@ -49,6 +49,23 @@
  * @property {string[]} members
  */
 
+/** @typedef {{name: string, healthy: number, instances: number}} ServiceSummary */
+/**
+ * A service on one node.
+ * @typedef {object} Instance
+ * @property {string} node
+ * @property {string} address
+ * @property {number} port
+ * @property {Record<string, string>} tags
+ * @property {string} status
+ * @property {boolean} healthy
+ * @property {string} [reason]
+ */
+/**
+ * `GET /v1/services`, which has `services`, or `GET /v1/services/{name}`, which has `instances`.
+ * @typedef {{stale: boolean, services?: ServiceSummary[], instances?: Instance[]}} ServiceListing
+ */
+
 /**
  * What the views know about the agent when they render.
  * @typedef {object} Context

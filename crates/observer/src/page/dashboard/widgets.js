@@ -1,8 +1,8 @@
 // The elements that the dashboard's views share.
 
 import { h, say, set } from "../dom.js";
-import { navigate } from "../route.js";
-import { age, printable, sentence } from "./format.js";
+import { href, navigate } from "../route.js";
+import { age, integer, printable, sentence } from "./format.js";
 
 /** @import {Child} from "./patch.js" */
 /** @import {Resource} from "./resource.js" */
@@ -74,6 +74,24 @@ export function loadState(resource, { online, now }) {
  */
 export function pageLink(label, url) {
   return h("a", { class: "button", role: "link", href: url, tabindex: 0, "aria-disabled": url ? null : "true" }, label);
+}
+
+/**
+ * Returns the rows of the page that the parameter `page` selects, and the contents of the pager.
+ * @template T
+ * @param {T[]} all
+ * @param {string} view
+ * @param {URLSearchParams} params
+ */
+export function paginate(all, view, params) {
+  const pages = Math.max(1, Math.ceil(all.length / PAGE_SIZE));
+  const page = Math.min(pages, Math.max(1, Math.floor(Number(params.get("page"))) || 1));
+  const [start, end] = [(page - 1) * PAGE_SIZE, Math.min(all.length, page * PAGE_SIZE)];
+  /** @param {number} to */
+  const url = (to) => (to < 1 || to > pages ? null : href(view, { page: to > 1 ? String(to) : null }, params));
+  const range = h("span", { class: "soft" }, `${integer(start + 1)}–${integer(end)} of ${integer(all.length)}`);
+  const links = pages > 1 ? [range, pageLink("Previous", url(page - 1)), pageLink("Next", url(page + 1))] : [];
+  return { rows: all.slice(start, end), links };
 }
 
 /** A text field whose value is a parameter of the URL. */

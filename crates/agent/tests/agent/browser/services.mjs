@@ -1,0 +1,83 @@
+// The services view of an agent's page.
+
+import assert from "node:assert/strict";
+import { after, afterEach, before, test } from "node:test";
+import { agent, command, freePort, json, machine } from "./bruit.mjs";
+import { assertNoErrors, open, shot } from "./browser.mjs";
+import { assertPresentable, elementCount, MARKUP, MAX_ELEMENTS, rowIds, untilRows, untilText } from "./dashboard.mjs";
+
+const VIEW = "#view-services";
+
+const agents = [];
+let here, browser, first;
+
+async function start(name, ...args) {
+  agents.push(await agent(here, name, freePort(), ...args));
+  return agents.at(-1);
+}
+
+before(async () => {
+  [here, browser] = [machine(), await open()];
+  first = await start("a");
+});
+afterEach(() => browser.closePages());
+after(async () => {
+  await browser?.close();
+  await Promise.all(agents.map(({ stop }) => stop()));
+  here?.clear();
+});
+
+test("the view follows registrations, failures and crashes", async () => {
+  const second = await start("b", "--join", json(here, "info", "--agent", "a").bound);
+  const page = await browser.visit(first.page);
+  await page.click("nav >> text=Services");
+  await untilText(page, VIEW, /No services[^]*bruit service add/);
+  const service = (node, ...args) => command(here, "service", ...args, "--agent", node);
+  service("a", "add", "api", "--port", "9000");
+  service("a", "add", "web", "--port", "8080", "--check-ttl", "1h");
+  service("a", "fail", "web", "--reason", MARKUP);
+  service("b", "add", "web", "--port", "8081", "--tag", `note=${MARKUP}`);
+  await untilText(page, VIEW, /2 services, 3 instances[^]*web\s+degraded\s+1 of 2\s+api\s+healthy\s+1 of 1/);
+  await shot(page, "services");
+
+  await page.click("tr[data-id=web] td");
+  await untilText(page, VIEW, /failing\s+127.0.0.1:8080\s+<img src=x[^]*passing\s+127.0.0.1:8081\s+note=<img src=x/);
+  assert.equal(new URL(page.url()).hash, "#services?service=web");
+  await assertPresentable(page);
+  await shot(page, "service-instances");
+  await second.stop();
+  await untilText(page, `${VIEW} tr[data-id=b]`, /down[^]*the node is down/);
+  await page.goBack();
+  await untilText(page, VIEW, /web\s+down\s+0 of 2/);
+  assertNoErrors(page);
+});
+
+test("10,000 services or instances are paged, with failures first", async () => {
+  const numbers = Array.from({ length: 10_000 }, (_, i) => i);
+  const services = numbers.map((i) => ({ name: `s${i}`, healthy: i === 7_000 ? 0 : 1, instances: 1 }));
+  const instances = numbers.map((i) => {
+    const health = i === 1_234 ? { status: "draining", healthy: false } : { status: "passing", healthy: true };
+    return { node: `node-${i}`, address: `fd00::${i}`, port: 80, tags: { rack: `r${i % 40}` }, ...health };
+  });
+  const prepare = async (page) => {
+    await page.route("**/v1/services", (route) => route.fulfill({ json: { stale: false, services } }));
+    await page.route("**/v1/services/s7000", (route) => route.fulfill({ json: { stale: true, instances } }));
+  };
+  const page = await browser.visit(`${first.page}/#services`, { prepare });
+  await untilText(page, `${VIEW} .pager`, /1–50 of 10,000/);
+  assert.deepEqual((await rowIds(page)).slice(0, 3), ["s7000", "s0", "s1"]);
+  await page.click(`${VIEW} >> text=s7000`);
+  await untilText(page, VIEW, /9,999 of 10,000 healthy[^]*Stale[^]*node-1234\s+draining\s+\[fd00::1234\]:80/);
+  await shot(page, "service-many");
+  await page.click(`${VIEW} >> text=Next`);
+  await untilText(page, `${VIEW} .pager`, /51–100 of 10,000/);
+  assert.ok((await elementCount(page)) < MAX_ELEMENTS, `${await elementCount(page)} elements`);
+  await page.getByRole("searchbox").fill("RACK=r39 ::99");
+  await untilRows(page, ["node-999", "node-9919", "node-9959", "node-9999"]);
+  assertNoErrors(page);
+});
+
+test("an agent that is not synced is unavailable rather than empty", async () => {
+  const alone = await start("c", "--join", `127.0.0.1:${freePort()}`);
+  await untilText(await browser.visit(`${alone.page}/#services`), VIEW, /Unavailable[^]*not synced/);
+});
