@@ -2,6 +2,7 @@
 
 use super::MemberFilter;
 use super::wait::positive_duration;
+use bruit::service::{InvalidService, Service};
 use clap::{Args, Subcommand};
 use std::ffi::OsString;
 use std::time::Duration;
@@ -32,6 +33,16 @@ pub(crate) enum WatchCommand {
         #[command(flatten)]
         options: WatchOptions,
     },
+    /// Watch the healthy instances of a service.
+    ///
+    /// The snapshot is an array of objects with node, address, port and tags, sorted by node.
+    Service {
+        /// The name of the service.
+        #[arg(value_parser = service_name)]
+        name: String,
+        #[command(flatten)]
+        options: WatchOptions,
+    },
     /// Watch the hash ring.
     ///
     /// The snapshot is an object with the ring's version and its members, sorted by name.
@@ -41,6 +52,10 @@ pub(crate) enum WatchCommand {
         #[command(flatten)]
         options: WatchOptions,
     },
+}
+
+fn service_name(name: &str) -> Result<String, InvalidService> {
+    Ok(Service::new(name, 1)?.name().into())
 }
 
 /// The arguments that all watches share.

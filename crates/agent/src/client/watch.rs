@@ -60,6 +60,7 @@ pub(super) async fn run(command: &WatchCommand, agent: Option<&str>) -> Result<E
             (Source::Cluster(cluster::Source::members(members::parse(filter)?, status.as_deref())), options)
         }
         WatchCommand::Ring { filter, options } => (Source::Cluster(cluster::Source::ring(members::parse(filter)?)), options),
+        WatchCommand::Service { name, options } => (Source::Cluster(cluster::Source::service(name)), options),
         WatchCommand::Kv { prefix, options } => (Source::Keys(keys::Source::new(prefix)), options),
     };
     let stop = stop_signal()?;

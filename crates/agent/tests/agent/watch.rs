@@ -78,6 +78,30 @@ fn the_command_runs_only_when_the_selected_members_change() {
 }
 
 #[test]
+fn the_snapshot_of_a_service_has_its_healthy_instances() {
+    let machine = Machine::new();
+    let [_a, _b, c] = start_three(&machine);
+    let nodes =
+        |instances: &Value| instances.as_array().unwrap().iter().map(|it| it["node"].as_str().unwrap()).collect::<String>();
+    let watch = Watch::start(&machine, "service WEB", "cat");
+    watch.until(|instances| *instances == json!([]));
+    succeed(&machine, "service add web --port 8080 --tag v=2 --agent b");
+    watch.until(|instances| *instances == json!([{ "node": "b", "address": "127.0.0.1", "port": 8080, "tags": { "v": "2" } }]));
+    for line in ["add db --port 1 --agent b", "add web --port 1 --check-ttl 1h --agent a", "add web --port 1 --agent c"] {
+        succeed(&machine, &format!("service {line}"));
+    }
+    watch.until(|instances| nodes(instances) == "bc");
+    succeed(&machine, "service drain web --agent b");
+    watch.until(|instances| nodes(instances) == "c");
+    drop(c);
+    assert_eq!(
+        watch.until(|instances| nodes(instances).is_empty()).iter().map(nodes).collect::<Vec<_>>(),
+        ["", "b", "bc", "c", ""]
+    );
+    assert_exit(&machine.bruit(&["watch", "service", "a/b", "--agent", "a", "--", "cat"]), 2);
+}
+
+#[test]
 fn the_snapshot_of_keys_has_values_but_no_versions() {
     let machine = Machine::new();
     let _agent = machine.start("a", &[]);

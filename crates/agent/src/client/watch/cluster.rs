@@ -1,4 +1,4 @@
-//! Snapshots of the member list and of the ring.
+//! Snapshots of the member list, of the ring and of a service.
 
 use super::session::{ProcessId, Session, unavailable};
 use super::{COALESCE_INTERVAL, Publisher, REFRESH_INTERVAL};
@@ -9,6 +9,7 @@ use bruit_api::activity::ActivityKind;
 use bruit_api::health::Health;
 use bruit_api::membership::{Member, MemberStatus};
 use bruit_api::ring::Ring;
+use bruit_api::service::{Instance, Instances};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -24,6 +25,7 @@ pub(super) struct Source<'a> {
 enum Subject<'a> {
     Members { status: Option<&'a str> },
     Ring,
+    Service(&'a str),
 }
 
 impl<'a> Source<'a> {
@@ -33,6 +35,10 @@ impl<'a> Source<'a> {
 
     pub(super) fn ring(filter: Filter) -> Source<'a> {
         Source { subject: Subject::Ring, filter, had_peers: None }
+    }
+
+    pub(super) fn service(name: &'a str) -> Source<'a> {
+        Source { subject: Subject::Service(name), filter: Filter::all(), had_peers: None }
     }
 
     /// Publishes snapshots for as long as the agent can be relied on.
@@ -46,6 +52,9 @@ impl<'a> Source<'a> {
     }
 
     async fn read(&mut self, session: &Session<'_>) -> Result<Value, Failure> {
+        if let Subject::Service(name) = self.subject {
+            return self.read_service(session, name).await;
+        }
         // The agent may become synced, or cease to be, while the data is read. So it is checked before and after.
         check_synced(&session.get(HEALTH_PATH).await?)?;
         let mut members: Vec<Member> = session.get("/v1/members").await?;
@@ -65,10 +74,24 @@ impl<'a> Source<'a> {
         ring.map_or_else(|| Ok(describe_members(&members)), |ring| describe_ring(&ring, &members))
     }
 
+    /// The agent itself refuses the request until it is synced, unless it has restarted and forgotten the cluster.
+    async fn read_service(&mut self, session: &Session<'_>, name: &str) -> Result<Value, Failure> {
+        let members: Vec<Member> = session.get("/v1/members").await?;
+        if self.had_peers.is_some_and(|earlier| earlier != session.process) {
+            check_synced(&session.get(HEALTH_PATH).await?)?;
+        }
+        let listing: Instances = session.get(&format!("/v1/services/{name}?healthy=true")).await?;
+        session.verify().await?;
+        self.check_peers(session.process, &members)?;
+        let describe = |i: &Instance| json!({ "node": i.node, "address": i.address, "port": i.port, "tags": i.tags });
+        Ok(listing.instances.iter().map(describe).collect())
+    }
+
     /// Rejects the view of an agent that has lost its peers by restarting. Without seeds or a data directory, it cannot know
     /// that it belongs to a cluster until a member contacts it.
     fn check_peers(&mut self, process: ProcessId, members: &[Member]) -> Result<(), Failure> {
-        let has_peers = members.iter().filter(|member| member.status == MemberStatus::Alive).count() > 1;
+        let has_peers =
+            members.iter().filter(|member| matches!(member.status, MemberStatus::Alive | MemberStatus::Suspect)).count() > 1;
         if !has_peers && self.had_peers.is_some_and(|earlier| earlier != process) {
             return Err(unavailable("the agent has restarted and has not found the other members yet"));
         }
@@ -83,19 +106,20 @@ impl<'a> Source<'a> {
             && let Ok(event) = timeout_at(deadline, events.next()).await
         {
             let event = event?.ok_or_else(|| unavailable(AGENT_STOPPED))?;
-            if self.is_affected_by(&event["kind"].as_str().unwrap_or_default().into()) {
+            if self.is_affected_by(&event) {
                 deadline = deadline.min(Instant::now() + COALESCE_INTERVAL);
             }
         }
         Ok(())
     }
 
-    fn is_affected_by(&self, kind: &ActivityKind) -> bool {
+    fn is_affected_by(&self, event: &Value) -> bool {
         use ActivityKind::{Changed, Dead, Isolated, Lagged, Left, State, StateRemoved, Up};
-        matches!(
-            (kind, &self.subject),
-            (Up | Dead | Left | Changed | Isolated | Lagged, _) | (State | StateRemoved, Subject::Ring)
-        )
+        match (ActivityKind::from(event["kind"].as_str().unwrap_or_default()), &self.subject) {
+            (Up | Dead | Left | Changed | Isolated | Lagged, _) | (State | StateRemoved, Subject::Ring) => true,
+            (State | StateRemoved, Subject::Service(name)) => event["key"] == format!("@{name}"),
+            _ => false,
+        }
     }
 }
 

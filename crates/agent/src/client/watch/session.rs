@@ -25,7 +25,8 @@ impl<'a> Session<'a> {
             return Err(unavailable(format!("the agent {:?} has taken the place of {expected:?}", info.name)));
         }
         if info.membership == MembershipMode::Partial {
-            let why = "a watch needs full membership: with partial membership, an agent has no member list, store or ring";
+            let why =
+                "a watch needs full membership: with partial membership, an agent has no member list, store, ring or services";
             return Err(Failure::new(Failure::CONFLICT, why));
         }
         if get::<Health>(agent, HEALTH_PATH).await?.synced.is_none() {
