@@ -252,7 +252,7 @@ pub enum CallError {
     /// The write or removal would change a key of endpoint state that a protocol uses.
     #[cfg(feature = "state")]
     #[error(
-        "cannot change state key {0}: it is reserved, because nodes announce their protocols and services with it; use another name"
+        "cannot change state key {0}: it is reserved, because nodes announce a protocol or service with it; use another name"
     )]
     ReservedKey(bruit_stacks::state::Key),
     /// Endpoint state is not enabled on this node.
