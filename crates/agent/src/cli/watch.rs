@@ -1,8 +1,8 @@
 //! The arguments of `bruit watch`.
 
 use super::MemberFilter;
+use super::service::service_name;
 use super::wait::positive_duration;
-use bruit::service::{InvalidService, Service};
 use clap::{Args, Subcommand};
 use std::ffi::OsString;
 use std::time::Duration;
@@ -52,10 +52,6 @@ pub(crate) enum WatchCommand {
         #[command(flatten)]
         options: WatchOptions,
     },
-}
-
-fn service_name(name: &str) -> Result<String, InvalidService> {
-    Ok(Service::new(name, 1)?.name().into())
 }
 
 /// The arguments that all watches share.
