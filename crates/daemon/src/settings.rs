@@ -301,7 +301,10 @@ fn environment(all: impl Iterator<Item = (String, OsString)>, faults: &mut Fault
         let Some(key) = SETTINGS.iter().find(|k| k.variable().is_some_and(|variable| value::same_name(&variable, &word))) else {
             // Kubernetes sets variables with this prefix for a service named bruit, so report only near misses.
             let variables: Vec<String> = SETTINGS.iter().filter_map(Setting::variable).collect();
-            if let Some(near) = fault::nearest(&word, variables.iter().map(String::as_str)) {
+            let names = || variables.iter().map(String::as_str);
+            // `--dns` sets `dns.address`, so BRUIT_DNS is a likely guess.
+            let address = || names().find(|name| name.strip_suffix("_address") == Some(word.as_str()));
+            if let Some(near) = fault::nearest(&word, names()).or_else(address) {
                 let help = Some(format!("did you mean {PREFIX}{}?", near.to_uppercase()));
                 let fault = Fault { message: format!("unknown variable {name}"), at, help };
                 if is_typo(&word, near) { faults.add(fault) } else { warnings.push(fault) }
@@ -328,11 +331,11 @@ mod tests {
     fn only_misspelled_variables_are_errors() {
         let (mut faults, mut warnings) = (Faults::default(), Vec::new());
         let all = [("BRUIT_JION", "a:1"), ("BRUIT_SERVICE_HOST", "10.0.0.1"), ("BRUIT_JOIN", "a:1, b:2"), ("HOME", "x")];
-        let common = ["BRUIT_HOME", "BRUIT_TAG", "BRUIT_NAME", "BRUIT_BIN"].map(|name| (name, "x"));
+        let common = ["BRUIT_HOME", "BRUIT_TAG", "BRUIT_NAME", "BRUIT_BIN", "BRUIT_DNS"].map(|name| (name, "x"));
         let all = all.into_iter().chain(common).map(|(k, v)| (k.to_owned(), v.into()));
         let layer = environment(all, &mut faults, &mut warnings);
         assert_eq!((layer.len(), &layer[0].1.texts), (1, &vec!["a:1".to_owned(), "b:2".to_owned()]));
         assert!(faults.to_string().contains("did you mean BRUIT_JOIN?"), "{faults}");
-        assert_eq!((faults.iter().count(), warnings.len()), (1, 4));
+        assert_eq!((faults.iter().count(), warnings.len()), (1, 5));
     }
 }

@@ -245,9 +245,11 @@ fn is_section(name: &str) -> bool {
 
 fn unknown(word: &str, at: Location) -> Fault {
     let names = || SETTINGS.iter().map(|k| k.name);
-    let help = match nearest(word, names()) {
-        Some(near) => format!("did you mean `{near}`?"),
-        None => format!("the valid keys are {}", names().collect::<Vec<_>>().join(", ")),
+    let first_in_section = names().filter_map(|name| name.split_once('.')).find(|(section, _)| same_name(section, word));
+    let help = match (first_in_section, nearest(word, names())) {
+        (Some((section, key)), _) => format!("`{section}` is a section: write `[{section}]`, and keys such as `{key}` below it"),
+        (None, Some(near)) => format!("did you mean `{near}`?"),
+        (None, None) => format!("the valid keys are {}", names().collect::<Vec<_>>().join(", ")),
     };
     Fault { message: format!("unknown key `{word}`"), at, help: Some(help) }
 }
@@ -321,6 +323,7 @@ mod tests {
 
     #[test]
     fn sections_contain_keys_and_tables() {
+        assert_rejects(b"dns = \"127.0.0.1:8600\"\n", &["write `[dns]`, and keys such as `address`"]);
         assert_parses(
             "[state]\ndetector = \"both\"\npeers = 2\n\
              [state.schema.load]\ntype = \"f64\"\nmax = 1_00.5\n[state.schema.\"b/n\"]\nvalues = [\"a\", \"b\", 3]\n",
