@@ -15,6 +15,7 @@ mod debian;
 mod decode;
 mod demo;
 mod disk;
+mod dns;
 mod encryption;
 mod events;
 mod forward;

@@ -170,6 +170,7 @@ pages! {
     watch "docs/watch.md" 20
     load_balancer "docs/load-balancer.md" 22
     services "docs/services.md" 23
+    dns "docs/dns.md" 24
     http_api "docs/http-api.md" 7
     access "docs/access.md" 25
     simulator "docs/simulator.md" 8
