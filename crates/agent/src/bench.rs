@@ -15,6 +15,7 @@ mod requests;
 mod ring;
 mod rotate;
 mod serf;
+mod services;
 mod simulated;
 mod sockets;
 mod speed;
@@ -39,6 +40,7 @@ pub(crate) fn run(command: Bench, format: Format) -> Result<ExitCode> {
         Bench::Requests(options) => requests::requests(&options, format),
         Bench::Query(options) => query::query(&options, format),
         Bench::Rotate(options) => rotate::rotate(&options, format),
+        Bench::Services(options) => services::services(&options, format),
         Bench::Stack(options) => Ok(simulated::stack(&options, format)),
         Bench::Scale(options) => Ok(simulated::scale(&options, format)),
         Bench::Cluster(options) => cluster(&options, format),

@@ -2,6 +2,7 @@
 
 use anyhow::{Context, Result, bail};
 use bruit_daemon::process;
+use rustix::process::{Pid, Signal, kill_process};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -63,7 +64,7 @@ impl Workspace {
     /// Returns a command that runs `program` in this directory, without the variables that could configure it.
     pub(super) fn command(&self, program: &Path) -> Command {
         let mut command = Command::new(program);
-        let is_setting = |name: &str| ["BRUIT_", "SERF_", "ETCD_"].iter().any(|prefix| name.starts_with(prefix));
+        let is_setting = |name: &str| ["BRUIT_", "SERF_", "ETCD_", "CONSUL_"].iter().any(|prefix| name.starts_with(prefix));
         for (variable, _) in std::env::vars_os().filter(|(name, _)| is_setting(&name.to_string_lossy())) {
             command.env_remove(variable);
         }
@@ -80,7 +81,7 @@ impl Workspace {
 
     /// Like [`agent`](Workspace::agent), with a data directory and this workspace's cluster key.
     pub(super) fn production_agent(&self, name: &str, bind: SocketAddr, seed: Option<SocketAddr>) -> Result<Command> {
-        let key_file = self.path().join("cluster.key");
+        let key_file = self.key_file();
         if !key_file.exists() {
             crate::files::create_secret(&key_file, bruit::KeyRing::generate(random()?).print().as_bytes())?;
         }
@@ -88,6 +89,11 @@ impl Workspace {
         command.args(["--bind", &bind.to_string(), "--data-dir", name]).arg("--key-file").arg(key_file);
         command.args(seed.map(|seed| format!("--join={seed}")));
         Ok(command)
+    }
+
+    /// Returns the path of the cluster key, which exists once an agent has been started with it.
+    pub(super) fn key_file(&self) -> PathBuf {
+        self.path().join("cluster.key")
     }
 
     /// Returns the control socket of the agent `name`.
@@ -112,6 +118,10 @@ impl Child {
 
     pub(super) fn id(&self) -> u32 {
         self.0.id()
+    }
+
+    pub(super) fn signal(&self, signal: Signal) -> Result<()> {
+        Ok(kill_process(Pid::from_child(&self.0), signal)?)
     }
 
     /// Returns the exit status if the process has ended.

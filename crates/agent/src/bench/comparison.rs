@@ -23,9 +23,15 @@ impl Peer {
             eprintln!("bruit: `{name}` is not installed, so bruit is measured without it; Debian's package is `{package}`");
             return Ok(None);
         };
-        let out = Command::new(&program).arg(version_argument).output().with_context(|| format!("cannot run `{name}`"))?;
+        Peer::at(name, program, version_argument).map(Some)
+    }
+
+    /// Asks `program` for its version.
+    pub(super) fn at(name: &'static str, program: PathBuf, version_argument: &str) -> Result<Peer> {
+        let out = Command::new(&program).arg(version_argument).output();
+        let out = out.with_context(|| format!("cannot run {}", program.display()))?;
         let version = String::from_utf8_lossy(&[out.stdout, out.stderr].concat()).lines().next().unwrap_or_default().into();
-        Ok(Some(Peer { name, program, version }))
+        Ok(Peer { name, program, version })
     }
 }
 

@@ -10,7 +10,7 @@ use clap::Subcommand;
 pub(crate) use bench::{
     AggregateOptions, Bench, BenchAgentOptions, BenchEventsOptions, ClusterOptions, KvBenchOptions, LabOptions, LabProtocol,
     NetworkOptions, OverlayBenchOptions, QueryBenchOptions, RequestsOptions, RingBenchOptions, RotateBenchOptions, ScaleOptions,
-    SerfOptions, StackOptions, StateDetector, StateOptions,
+    SerfOptions, ServicesBenchOptions, StackOptions, StateDetector, StateOptions,
 };
 pub(crate) use demo::DemoOptions;
 pub(crate) use lab::{

@@ -84,6 +84,17 @@ fn query_bench_measures_both_systems() {
     assert_positive(&report["peer"]["figures"], &["last_answer_p50_ms"]);
 }
 
+/// Consul is not a Debian package, so it is measured only where it is already installed.
+#[test]
+#[cfg(target_os = "linux")]
+fn services_bench_completes_every_step() {
+    let report = report(Command::new(BRUIT), "services --nodes 5 --instances 70 --for 20ms");
+    for figures in [&report["bruit"], &report["peer"]["figures"]].into_iter().filter(|figures| !figures.is_null()) {
+        assert_positive(figures, &["queries_per_s", "queried_agent_rss_mib", "failed_check_p50_ms"]);
+        assert_positive(figures, &["killed_process_ms", "silent_host_ms", "lookup_1_other_us", "lookup_69_others_us"]);
+    }
+}
+
 #[test]
 #[cfg(target_os = "linux")]
 fn requests_bench_measures_all_systems() {

@@ -85,6 +85,7 @@ const NOT_RUN: &[&str] = &[
     "bench ring",
     "bench rotate",
     "bench serf",
+    "bench services",
     "lab article",
 ];
 

@@ -25,6 +25,12 @@ pub(crate) enum Bench {
     ///
     /// Runs real processes on loopback. Exits 1 if an event is lost, a member is suspected or an old key remains.
     Rotate(RotateBenchOptions),
+    /// Compare service discovery over DNS with Consul.
+    ///
+    /// Runs both in turns on loopback, encrypted and persistent, and measures DNS throughput, memory, lookups in a large
+    /// catalog, and the time until a failed check or a crashed host leaves DNS. Needs Linux. Without `consul` on the PATH or
+    /// --consul, only bruit is measured.
+    Services(ServicesBenchOptions),
     /// Measure the traffic and latency of simulated agents, with all their protocols.
     Stack(StackOptions),
     /// Simulate a cold start, a rolling restart and a mass failure of many agents.
@@ -119,6 +125,28 @@ pub(crate) struct QueryBenchOptions {
     /// The number of queries in a trial.
     #[arg(long, default_value_t = 11, value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) queries: u32,
+    /// Set by the command itself, when it has restarted in a private network namespace.
+    #[arg(long, hide = true)]
+    pub(crate) isolated: bool,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct ServicesBenchOptions {
+    /// The Consul executable. By default, it is looked up on the PATH.
+    #[arg(long, value_name = "PATH")]
+    pub(crate) consul: Option<PathBuf>,
+    /// The number of agents in each cluster. One of Consul's is its server.
+    #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u16).range(5..=250))]
+    pub(crate) nodes: u16,
+    /// The number of instances in the large catalog, including the one that is looked up.
+    #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u16).range(3..=10_000))]
+    pub(crate) instances: u16,
+    /// The number of trials of each system.
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
+    pub(crate) trials: u32,
+    /// How long to send queries for each measurement of throughput or latency.
+    #[arg(long = "for", value_name = "TIME", default_value = "2s", value_parser = humantime::parse_duration)]
+    pub(crate) span: Duration,
     /// Set by the command itself, when it has restarted in a private network namespace.
     #[arg(long, hide = true)]
     pub(crate) isolated: bool,

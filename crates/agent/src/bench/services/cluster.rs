@@ -1,0 +1,239 @@
+//! A cluster of bruit or Consul agents, each on a loopback address of its own.
+
+use super::resolver::Resolver;
+use crate::bench::child::{Child, Workspace, free_address, random};
+use crate::bench::client::ApiClient;
+use crate::bench::serf::cluster::name;
+use anyhow::{Result, bail, ensure};
+use base64::prelude::{BASE64_STANDARD, Engine};
+use bruit::Node;
+use bruit::service::{MAX_SERVICES_PER_NODE, Service};
+use futures_util::future::join_all;
+use rustix::process::Signal;
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::{Duration, Instant};
+use tokio::time::sleep;
+
+/// The agent through which the others join. In Consul, it is the server.
+pub(super) const SEED: usize = 0;
+/// The time limit for a change to reach DNS.
+const TIMEOUT: Duration = Duration::from_secs(120);
+const SERVICE_PORT: u16 = 8080;
+/// The TTL of a check, which must not expire during a trial.
+const CHECK_TTL_S: u64 = 3_600;
+
+/// The ports on which every agent listens.
+struct Ports {
+    gossip: u16,
+    dns: u16,
+    consul_http: u16,
+    consul_rpc: u16,
+}
+
+pub(super) struct Cluster {
+    /// The library nodes that hold the services of [`add_other_services`](Cluster::add_other_services).
+    fillers: Vec<Node>,
+    agents: Vec<Child>,
+    crashed: BTreeSet<usize>,
+    /// Consul's executable and gossip key, or `None` for bruit.
+    consul: Option<(PathBuf, String)>,
+    ports: Ports,
+    workspace: Workspace,
+}
+
+fn host(agent: usize) -> IpAddr {
+    Ipv4Addr::new(127, 0, 1, 1 + agent as u8).into()
+}
+
+impl Cluster {
+    /// Starts the agents, and waits until all have joined.
+    pub(super) async fn start(consul: Option<&Path>, nodes: usize) -> Result<Cluster> {
+        let port = || free_address().map(|address| address.port());
+        let ports = Ports { gossip: port()?, dns: port()?, consul_http: port()?, consul_rpc: port()? };
+        let key = BASE64_STANDARD.encode(random::<32>()?);
+        let (consul, workspace) = (consul.map(|program| (program.into(), key)), Workspace::new()?);
+        let mut cluster = Cluster { fillers: Vec::new(), agents: Vec::new(), crashed: BTreeSet::new(), consul, ports, workspace };
+        for batch in [SEED..SEED + 1, SEED + 1..nodes] {
+            batch.clone().try_for_each(|agent| cluster.spawn(agent))?;
+            for agent in batch {
+                // An agent that resolves its own name has joined, and has started its API.
+                let name = format!("{}.node.{}.", name(agent), cluster.domain());
+                cluster.until(agent..agent + 1, &name, &[host(agent)].into()).await?;
+            }
+        }
+        Ok(cluster)
+    }
+
+    /// Stops the library nodes. The agents end when the cluster is dropped.
+    pub(super) async fn stop(self) {
+        join_all(self.fillers.iter().map(Node::stop)).await;
+    }
+
+    fn spawn(&mut self, agent: usize) -> Result<()> {
+        let log = File::create(self.log_path(agent))?;
+        self.agents.push(Child::start(self.command(agent)?.stdout(log.try_clone()?).stderr(log))?);
+        Ok(())
+    }
+
+    /// Returns the command for an encrypted and persistent agent with default timing.
+    fn command(&self, agent: usize) -> Result<Command> {
+        let Ports { gossip, dns, consul_http, consul_rpc } = self.ports;
+        let seed = (agent != SEED).then(|| SocketAddr::new(host(SEED), gossip));
+        let Some((program, key)) = &self.consul else {
+            let mut command = self.workspace.production_agent(&name(agent), SocketAddr::new(host(agent), gossip), seed)?;
+            command.arg(format!("--dns={}", self.dns_address(agent)));
+            return Ok(command);
+        };
+        let settings = json!({
+            "node_name": name(agent), "data_dir": name(agent), "bind_addr": host(agent), "client_addr": host(agent),
+            "ports": { "serf_lan": gossip, "serf_wan": -1, "dns": dns, "http": consul_http, "server": consul_rpc },
+            "server": agent == SEED, "bootstrap": agent == SEED, "retry_join": seed.as_slice(), "retry_interval": "1s",
+            "encrypt": key, "disable_update_check": true,
+            // Without TXT records for node metadata, both systems send the same records.
+            "dns_config": { "enable_additional_node_meta_txt": false },
+        });
+        let file = self.workspace.path().join(name(agent) + ".json");
+        std::fs::write(&file, settings.to_string())?;
+        let mut command = self.workspace.command(program);
+        command.args(["agent", "-config-file"]).arg(file);
+        Ok(command)
+    }
+
+    fn log_path(&self, agent: usize) -> PathBuf {
+        self.workspace.path().join(name(agent) + ".log")
+    }
+
+    fn domain(&self) -> &'static str {
+        if self.consul.is_some() { "consul" } else { "bruit" }
+    }
+
+    pub(super) fn all(&self) -> Range<usize> {
+        0..self.agents.len()
+    }
+
+    pub(super) fn agent(&self, agent: usize) -> &Child {
+        &self.agents[agent]
+    }
+
+    pub(super) fn dns_address(&self, agent: usize) -> SocketAddr {
+        SocketAddr::new(host(agent), self.ports.dns)
+    }
+
+    pub(super) fn service_name(&self, service: &str) -> String {
+        format!("{service}.service.{}.", self.domain())
+    }
+
+    pub(super) fn crash(&mut self, agent: usize, signal: Signal) -> Result<()> {
+        self.crashed.insert(agent);
+        self.agents[agent].signal(signal)
+    }
+
+    async fn send(&self, agent: usize, method: &str, path: &str, body: Option<Value>) -> Result<()> {
+        let mut api = match self.consul {
+            Some(_) => ApiClient::connect_tcp(SocketAddr::new(host(agent), self.ports.consul_http)).await?,
+            None => ApiClient::connect(&self.workspace.socket(&name(agent))).await?,
+        };
+        api.send(method, path, body.map(|body| body.to_string()).unwrap_or_default().into()).await.map(drop)
+    }
+
+    /// Registers a service with a passing TTL check.
+    pub(super) async fn register(&self, agent: usize, service: &str) -> Result<()> {
+        let (path, body) = if self.consul.is_some() {
+            let check = json!({ "TTL": format!("{CHECK_TTL_S}s") });
+            ("/v1/agent/service/register".into(), json!({ "Name": service, "Port": SERVICE_PORT, "Check": check }))
+        } else {
+            (format!("/v1/services/{service}"), json!({ "port": SERVICE_PORT, "check_ttl_ms": CHECK_TTL_S * 1_000 }))
+        };
+        self.send(agent, "PUT", &path, Some(body)).await?;
+        self.report(agent, service, "pass").await
+    }
+
+    /// Reports the result of a TTL check, which is `pass` or `fail`.
+    pub(super) async fn report(&self, agent: usize, service: &str, result: &str) -> Result<()> {
+        match self.consul {
+            Some(_) => self.send(agent, "PUT", &format!("/v1/agent/check/{result}/service:{service}"), None).await,
+            None => self.send(agent, "POST", &format!("/v1/services/{service}/{result}"), None).await,
+        }
+    }
+
+    /// Adds numbered services with one instance each, and waits until the agent `observer` resolves all of them.
+    ///
+    /// A node holds a limited number of services, so they belong to library nodes in this process, or to external nodes in Consul.
+    pub(super) async fn add_other_services(&mut self, numbers: Range<usize>, observer: usize) -> Result<()> {
+        let services: Vec<String> = numbers.map(|number| format!("other-{number}")).collect();
+        for batch in services.chunks(MAX_SERVICES_PER_NODE) {
+            let node = format!("host-{}", batch[0]);
+            if self.consul.is_some() {
+                self.add_external_node(&node, batch).await?;
+            } else {
+                self.add_library_node(&node, batch).await?;
+            }
+        }
+        for service in &services {
+            self.until(observer..observer + 1, &self.service_name(service), &[Ipv4Addr::LOCALHOST.into()].into()).await?;
+        }
+        Ok(())
+    }
+
+    async fn add_external_node(&self, node: &str, services: &[String]) -> Result<()> {
+        self.send(SEED, "PUT", "/v1/catalog/register", Some(json!({ "Node": node, "Address": Ipv4Addr::LOCALHOST }))).await?;
+        let set = |service| {
+            let service = json!({ "ID": service, "Service": service, "Port": SERVICE_PORT });
+            json!({ "Service": { "Verb": "set", "Node": node, "Service": service } })
+        };
+        self.send(SEED, "PUT", "/v1/txn", Some(services.iter().map(set).collect())).await
+    }
+
+    async fn add_library_node(&mut self, name: &str, services: &[String]) -> Result<()> {
+        let mut builder = Node::bind("127.0.0.1:0").name(name).key_file(self.workspace.key_file());
+        for service in services {
+            builder = builder.service(Service::new(service, SERVICE_PORT)?);
+        }
+        let node = builder.start().await?;
+        node.join([SocketAddr::new(host(SEED), self.ports.gossip).to_string()]).await?;
+        self.fillers.push(node);
+        Ok(())
+    }
+
+    /// Waits until each of `agents` has listed exactly `providers` for the service. Returns when the last one did.
+    pub(super) async fn until_listed(&mut self, agents: Range<usize>, service: &str, providers: Range<usize>) -> Result<Instant> {
+        self.until(agents, &self.service_name(service), &providers.map(host).collect()).await
+    }
+
+    async fn until(&mut self, agents: Range<usize>, name: &str, expected: &BTreeSet<IpAddr>) -> Result<Instant> {
+        let start = Instant::now();
+        let mut pending = agents.map(|agent| Resolver::new(self.dns_address(agent), name)).collect::<Result<Vec<_>>>()?;
+        loop {
+            pending.iter().for_each(Resolver::send);
+            pending.retain(|resolver| resolver.receive().as_ref() != Some(expected));
+            if pending.is_empty() {
+                return Ok(Instant::now());
+            }
+            self.check_agents()?;
+            ensure!(start.elapsed() < TIMEOUT, "{name} did not resolve to {expected:?} within {TIMEOUT:?}");
+            // Polling slows down as time passes, which limits both its load and its error, to 2 %.
+            sleep(start.elapsed() / 50).await;
+        }
+    }
+
+    /// Fails if an agent has ended unexpectedly.
+    fn check_agents(&mut self) -> Result<()> {
+        for agent in self.all().filter(|agent| !self.crashed.contains(agent)) {
+            if let Some(status) = self.agents[agent].exit_status() {
+                let log = std::fs::read_to_string(self.log_path(agent)).unwrap_or_default();
+                bail!(
+                    "{} ended with {status}; its last log line was: {}",
+                    name(agent),
+                    log.trim().lines().last().unwrap_or_default()
+                );
+            }
+        }
+        Ok(())
+    }
+}
