@@ -45,6 +45,13 @@ pub enum Status {
     Unknown(u64),
 }
 
+impl Status {
+    /// Returns whether the member is alive or only suspected.
+    pub fn is_running(self) -> bool {
+        matches!(self, Status::Alive | Status::Suspect)
+    }
+}
+
 impl From<Status> for String {
     fn from(status: Status) -> String {
         status.to_string()

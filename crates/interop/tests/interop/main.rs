@@ -1,0 +1,3 @@
+//! Tests of the codecs, the clients and the comparison of views.
+
+mod tracker;
