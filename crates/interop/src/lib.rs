@@ -7,6 +7,7 @@ mod compare;
 mod observation;
 mod report;
 mod selection;
+pub mod serf;
 mod source;
 mod tracker;
 mod view;
