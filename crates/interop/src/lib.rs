@@ -3,6 +3,7 @@
 //! Each system's module has codecs that do no I/O, and a [`Source`] that asks a node for its [`View`] without joining the cluster.
 //! An [`Observation`] asks several nodes, and its [`Tracker`] compares their views.
 
+pub mod cassandra;
 mod compare;
 mod observation;
 mod report;
