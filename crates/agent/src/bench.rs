@@ -9,6 +9,7 @@ mod comparison;
 mod events;
 mod kv;
 mod loopback;
+mod observe;
 mod overlay;
 mod query;
 mod requests;
@@ -41,6 +42,7 @@ pub(crate) fn run(command: Bench, format: Format) -> Result<ExitCode> {
         Bench::Query(options) => query::query(&options, format),
         Bench::Rotate(options) => rotate::rotate(&options, format),
         Bench::Services(options) => services::services(&options, format),
+        Bench::Observe(options) => observe::observe(&options, format),
         Bench::Stack(options) => Ok(simulated::stack(&options, format)),
         Bench::Scale(options) => Ok(simulated::scale(&options, format)),
         Bench::Cluster(options) => cluster(&options, format),

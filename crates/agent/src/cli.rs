@@ -9,6 +9,7 @@ mod help;
 mod keys;
 mod kv;
 mod members;
+mod observe;
 mod query;
 mod ring;
 mod service;
@@ -33,6 +34,7 @@ pub(crate) use handle::{EventFilter, HandleOptions, MAX_QUEUE, MemberEvent};
 pub(crate) use keys::{Keys, RotateOptions};
 pub(crate) use kv::{AckOptions, KvCommand, WriteOptions};
 pub(crate) use members::MemberFilter;
+pub(crate) use observe::{CassandraOptions, ObserveOptions, SerfPoolOptions, Target};
 pub(crate) use query::QueryCommand;
 pub(crate) use ring::RingCommand;
 pub(crate) use service::{AddOptions, ServiceCommand};
@@ -160,6 +162,7 @@ pub(crate) enum Command {
     ///
     /// Prints the messages in each datagram. Exits 78 if the input is unreadable or malformed.
     Decode(DecodeOptions),
+    Observe(Box<ObserveOptions>),
     #[command(flatten)]
     Simulation(Simulation),
     /// Print the version.

@@ -14,10 +14,13 @@ mod config;
 mod decode;
 #[cfg(feature = "lab")]
 mod demo;
+mod exit;
 mod files;
 mod keys;
 #[cfg(feature = "lab")]
 mod lab;
+mod observe;
+mod text;
 mod tokens;
 #[cfg(any(test, not(feature = "lab")))]
 mod without_lab;
@@ -52,6 +55,7 @@ pub fn run() -> ExitCode {
         Command::Keys(Keys::Ls { file: None, .. }) => client::run(&Client::Keys, cli.agent, cli.output),
         Command::Tokens(command) => tokens::run(command, lines),
         Command::Handle(options) => client::handle(&options, cli.agent, lines),
+        Command::Observe(options) => observe::run(&options, lines),
         Command::Decode(options) => decode::run(&options, lines),
         Command::Simulation(command) => command.run(lines),
         Command::Version => {

@@ -86,6 +86,12 @@ pub(crate) fn progress(steps: u64, label: &'static str) -> ProgressBar {
     ProgressBar::with_draw_target(Some(steps), target).with_style(style).with_prefix(label)
 }
 
+/// Returns a line for the state of a wait, with the elapsed time. It is hidden like [`progress`], and is erased when dropped.
+pub(crate) fn spinner() -> ProgressBar {
+    let style = ProgressStyle::with_template("{spinner} {elapsed} {wide_msg}").expect("a valid template");
+    progress(0, "").with_style(style)
+}
+
 pub(crate) fn version(format: Format) {
     let version = env!("CARGO_PKG_VERSION");
     match format {

@@ -23,6 +23,7 @@ mod supervisor;
 pub use api::{refuse_undeclared_parameters, routes};
 pub use features::aggregate::function as aggregate_fn;
 pub use features::kv::change as kv;
+pub use metrics::{Exposition, escaped};
 
 use agent::{Agent, Phase};
 use anyhow::{Context, Result, anyhow};

@@ -9,7 +9,7 @@ use std::fmt::{Display, Write};
 
 /// A builder for the text of a metrics response.
 #[derive(Default)]
-pub(crate) struct Exposition(String);
+pub struct Exposition(String);
 
 impl Exposition {
     /// Starts a page with the agent's version.
@@ -25,13 +25,7 @@ impl Exposition {
     }
 
     /// Writes a metric family. Each sample consists of its formatted labels and its value.
-    pub(crate) fn family<V: Display>(
-        &mut self,
-        name: &str,
-        kind: &str,
-        help: &str,
-        samples: impl IntoIterator<Item = (String, V)>,
-    ) {
+    pub fn family<V: Display>(&mut self, name: &str, kind: &str, help: &str, samples: impl IntoIterator<Item = (String, V)>) {
         let _ = write!(self.0, "# HELP bruit_{name} {help}\n# TYPE bruit_{name} {kind}\n");
         for (labels, value) in samples {
             let labels = if labels.is_empty() { labels } else { format!("{{{labels}}}") };
@@ -44,7 +38,8 @@ impl Exposition {
         let _ = write!(self.0, "# HELP process_{name} {help}\n# TYPE process_{name} {kind}\nprocess_{name} {value}\n");
     }
 
-    pub(crate) fn gauge<V: Display>(&mut self, name: &str, help: &str, value: V) {
+    /// Writes a gauge without labels.
+    pub fn gauge<V: Display>(&mut self, name: &str, help: &str, value: V) {
         self.family(name, "gauge", help, [(String::new(), value)]);
     }
 
@@ -55,10 +50,15 @@ impl Exposition {
     pub(crate) fn counters<const N: usize>(&mut self, name: &str, help: &str, label: &str, samples: [(&str, u64); N]) {
         self.family(name, "counter", help, samples.map(|(value, n)| (format!("{label}=\"{value}\""), n)));
     }
+
+    /// Returns the text of the response.
+    pub fn into_text(self) -> String {
+        self.0
+    }
 }
 
 /// Escapes a label value, which may come from a remote node.
-pub(crate) fn escaped(text: &str) -> String {
+pub fn escaped(text: &str) -> String {
     text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
 }
 
@@ -67,7 +67,7 @@ pub(super) async fn text(agent: &Agent) -> Result<String, Problem> {
     for feature in FEATURES {
         (feature.metrics)(&mut page, agent).await?;
     }
-    Ok(page.0)
+    Ok(page.into_text())
 }
 
 /// Returns the metrics of an agent that is still loading its data directory.

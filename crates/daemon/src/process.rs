@@ -52,7 +52,16 @@ pub fn resident_mib() -> Result<f64> {
 
 /// Returns the peak resident set size of this process since [`reset_peak`], in bytes. Linux only.
 pub fn peak() -> Result<u64> {
-    let status = read_to_string("/proc/self/status").context("memory can only be measured on Linux")?;
+    peak_in("/proc/self/status")
+}
+
+/// Returns the peak resident set size of a process, in bytes. Linux only.
+pub fn peak_of(process: u32) -> Result<u64> {
+    peak_in(&format!("/proc/{process}/status"))
+}
+
+fn peak_in(path: &str) -> Result<u64> {
+    let status = read_to_string(path).context("memory can only be measured on Linux")?;
     Ok(field(&status, "VmHWM:")? << 10)
 }
 

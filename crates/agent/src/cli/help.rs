@@ -8,7 +8,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Membership commands", &["members", "peers", "join", "leave", "force-leave", "tags"]),
     ("Data commands", &["kv", "state", "event", "agg", "ring", "service"]),
     ("Automation commands", &["watch", "handle", "query"]),
-    ("Troubleshooting commands", &["monitor", "why", "ping", "reachability", "history", "decode"]),
+    ("Troubleshooting commands", &["monitor", "why", "ping", "reachability", "history", "decode", "observe"]),
     ("Simulation and benchmark commands", &["demo", "lab", "bench"]),
     ("Other commands", &["version", "completion", "man", "help"]),
 ];

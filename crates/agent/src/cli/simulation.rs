@@ -9,8 +9,8 @@ use clap::Subcommand;
 
 pub(crate) use bench::{
     AggregateOptions, Bench, BenchAgentOptions, BenchEventsOptions, ClusterOptions, KvBenchOptions, LabOptions, LabProtocol,
-    NetworkOptions, OverlayBenchOptions, QueryBenchOptions, RequestsOptions, RingBenchOptions, RotateBenchOptions, ScaleOptions,
-    SerfOptions, ServicesBenchOptions, StackOptions, StateDetector, StateOptions,
+    NetworkOptions, ObserveBenchOptions, OverlayBenchOptions, QueryBenchOptions, RequestsOptions, RingBenchOptions,
+    RotateBenchOptions, ScaleOptions, SerfOptions, ServicesBenchOptions, StackOptions, StateDetector, StateOptions,
 };
 pub(crate) use demo::DemoOptions;
 pub(crate) use lab::{

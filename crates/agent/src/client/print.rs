@@ -12,6 +12,8 @@ mod why;
 use super::Failure;
 use super::http::decode;
 use crate::cli::{Client, EventCommand};
+pub(super) use crate::text::sanitize;
+use crate::text::table;
 pub(super) use aggregate::line as aggregate_line;
 use bruit_api::activity::{Activity, ActivityKind as Kind};
 use bruit_api::encryption::{Keys, MemberKeys};
@@ -130,16 +132,6 @@ fn peers(peers: &Peers) {
     println!("about {} nodes in the cluster", peers.size);
     if let Some(name) = &peers.full {
         println!("{} uses full membership: to join its cluster, this agent needs `membership = \"both\"`", sanitize(name));
-    }
-}
-
-/// Prints a table in which each column is as wide as its widest cell.
-fn table<const N: usize>(header: [String; N], rows: impl Iterator<Item = [String; N]>) {
-    let rows: Vec<[String; N]> = [header].into_iter().chain(rows).collect();
-    let widths: Vec<usize> = (0..N).map(|i| rows.iter().map(|r| r[i].chars().count()).max().unwrap_or_default()).collect();
-    for row in rows {
-        let cells: Vec<String> = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:<width$}")).collect();
-        println!("{}", cells.join("  ").trim_end());
     }
 }
 
@@ -269,12 +261,6 @@ fn first(texts: &[String]) -> &str {
 
 fn sanitize_all(texts: &[String]) -> Vec<String> {
     texts.iter().map(|text| sanitize(text)).collect()
-}
-
-/// Escapes control characters, so that text from other nodes cannot inject terminal escape sequences.
-pub(super) fn sanitize(text: &str) -> String {
-    let escape = |c: char| if c.is_control() { c.escape_default().to_string() } else { c.to_string() };
-    text.chars().map(escape).collect()
 }
 
 #[cfg(test)]

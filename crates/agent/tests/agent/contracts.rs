@@ -68,7 +68,7 @@ const CREDENTIALS: [&str; 2] = ["--token-file", "--ca-file"];
 /// Commands that run until they are interrupted.
 const ENDLESS: &[&str] = &["handle", "monitor", "state watch", "agg watch", "kv watch", "demo", "lab serve"];
 /// Commands whose output is not checked here. An agent and a watch print nothing, `kv merge` needs two databases,
-/// `keys rotate` needs encryption, `leave` comes last, and the others take seconds even at their smallest.
+/// `keys rotate` encryption, `observe` a foreign cluster, `leave` comes last, and the others take seconds even at their smallest.
 const NOT_RUN: &[&str] = &[
     "agent",
     "watch members",
@@ -76,10 +76,12 @@ const NOT_RUN: &[&str] = &[
     "watch ring",
     "kv merge",
     "keys rotate",
+    "observe",
     "leave",
     "bench agent",
     "bench aggregate",
     "bench kv",
+    "bench observe",
     "bench query",
     "bench requests",
     "bench ring",
@@ -249,12 +251,15 @@ fn every_unusable_file_exits_78() {
     // Nothing can be read or created below a regular file.
     let (fixture, path) = (Fixture::new(), "cluster.key/file.csv");
     let _agent = fixture.machine.start("a", &[]);
-    // The flags of `handle` exclude each other, and precede its command.
-    let commands = COMMANDS.iter().filter(|leaf| leaf.name != "handle");
+    // The flags of these two depend on each other.
+    let commands = COMMANDS.iter().filter(|leaf| !["handle", "observe"].contains(&leaf.name.as_str()));
     let mut lines: Vec<String> = commands.flat_map(|leaf| leaf.with_path(path)).collect();
     fs::write(fixture.machine.path("handlers.toml"), "handlers.a = { filter = 'user', command = ['true'] }").unwrap();
     let handle = ["--file PATH", "--file handlers.toml --cursor-dir PATH", "user --cursor PATH -- true"];
     lines.extend(handle.map(|arguments| format!("handle {}", arguments.replace("PATH", path))));
+    let observe =
+        ["PATH", "serf://AT --key-file PATH", "cassandra://AT --cluster a --tls-cert PATH --tls-key PATH --tls-ca PATH"];
+    lines.extend(observe.map(|arguments| format!("observe {}", arguments.replace("AT ", "127.0.0.1:1 ").replace("PATH", path))));
     assert!(lines.len() >= 20, "{lines:#?}");
     lines.push(format!("kv put key @{path}"));
     lines.extend(CREDENTIALS.map(|flag| format!("info {flag} {path}")));

@@ -37,6 +37,7 @@ mod metrics_listener;
 mod monitoring;
 mod namespaces;
 mod network_faults;
+mod observe;
 mod outages;
 mod package;
 mod pages;

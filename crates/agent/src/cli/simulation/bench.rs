@@ -31,6 +31,10 @@ pub(crate) enum Bench {
     /// catalog, and the time until a failed check or a crashed host leaves DNS. Needs Linux. Without `consul` on the PATH or
     /// --consul, only bruit is measured.
     Services(ServicesBenchOptions),
+    /// Measure how soon `bruit observe` prints a large Cassandra cluster, and its memory.
+    ///
+    /// Observes mock nodes on loopback. Needs Linux. Exits 1 if a measurement exceeds its bound.
+    Observe(ObserveBenchOptions),
     /// Measure the traffic and latency of simulated agents, with all their protocols.
     Stack(StackOptions),
     /// Simulate a cold start, a rolling restart and a mass failure of many agents.
@@ -176,6 +180,19 @@ fn round_trip(text: &str) -> Result<Duration, String> {
     let rtt = humantime::parse_duration(text).map_err(|error| error.to_string())?;
     let is_valid = (Duration::from_millis(2)..=Duration::from_secs(10)).contains(&rtt);
     if is_valid { Ok(rtt) } else { Err("expected a duration from 2ms to 10s".into()) }
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct ObserveBenchOptions {
+    /// The number of endpoints in the cluster.
+    #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u16).range(1..=10_000))]
+    pub(crate) endpoints: u16,
+    /// The number of tokens of each endpoint.
+    #[arg(long, default_value_t = 256, value_parser = clap::value_parser!(u16).range(1..=1536))]
+    pub(crate) tokens: u16,
+    /// The number of runs.
+    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u16).range(1..))]
+    pub(crate) trials: u16,
 }
 
 #[derive(Args, Debug)]

@@ -1,0 +1,84 @@
+//! `bruit bench observe`: the time until `bruit observe` prints its first view, and its memory in a large Cassandra cluster.
+
+use super::bound::Bound;
+use super::child::{Child, Workspace, interruptible};
+use super::percentile;
+use crate::cli::{Format, ObserveBenchOptions};
+use crate::output::{self, progress};
+use anyhow::{Context, Result, ensure};
+use bruit_daemon::process;
+use bruit_interop::cassandra::fixture;
+use serde_json::{Value, json};
+use std::os::fd::OwnedFd;
+use std::process::ExitCode;
+use std::time::Duration;
+use tokio::io::{AsyncBufReadExt, BufReader};
+use tokio::net::TcpListener;
+use tokio::net::unix::pipe::Receiver;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout};
+
+/// The number of nodes that `bruit observe` asks by default.
+const NODES: usize = 3;
+const MAX_FIRST_VIEW_MS: f64 = 100.0;
+const MAX_MEMORY_MIB: f64 = 64.0;
+const REPORT_TIMEOUT: Duration = Duration::from_secs(60);
+
+pub(super) fn observe(options: &ObserveBenchOptions, format: Format) -> Result<ExitCode> {
+    let (first_view_ms, memory_mib) = interruptible(measure(options))?;
+    let bounds = [
+        Bound::new("from the start of the process to the first view, ms (median)", Some(first_view_ms), MAX_FIRST_VIEW_MS),
+        Bound::new("peak resident memory, MiB", Some(memory_mib), MAX_MEMORY_MIB),
+    ];
+    let ObserveBenchOptions { endpoints, tokens, .. } = options;
+    match format {
+        Format::Json => output::json(&json!({ "endpoints": endpoints, "tokens": tokens, "bounds": bounds })),
+        Format::Text => {
+            println!("{endpoints} endpoints with {tokens} tokens each, from {NODES} mock nodes");
+            bounds.iter().for_each(Bound::print);
+        }
+    }
+    Ok(output::exit_code(bounds.iter().all(|bound| bound.kept)))
+}
+
+async fn measure(options: &ObserveBenchOptions) -> Result<(f64, f64)> {
+    let ack = fixture::ack(options.endpoints.into(), options.tokens.into());
+    let (mut nodes, mut hosts) = (JoinSet::new(), Vec::new());
+    for _ in 0..NODES {
+        let listener = TcpListener::bind("127.0.0.1:0").await?;
+        hosts.push(listener.local_addr()?.to_string());
+        nodes.spawn(fixture::serve(listener, ack.clone()));
+    }
+    let (target, bar) = (format!("cassandra://{}", hosts.join(",")), progress(options.trials.into(), "trials"));
+    let (mut times, mut memory) = (Vec::new(), 0.0_f64);
+    for _ in 0..options.trials {
+        let (first_view, peak) = trial(&target, options.endpoints.into()).await?;
+        times.push(first_view.as_secs_f64() * 1e3);
+        memory = memory.max(peak as f64 / f64::from(1 << 20));
+        bar.inc(1);
+    }
+    bar.finish_and_clear();
+    Ok((percentile(&mut times, 50), memory))
+}
+
+/// Runs an observer until its report is settled. Returns the time to its first view, and its peak memory in bytes.
+async fn trial(target: &str, endpoints: usize) -> Result<(Duration, u64)> {
+    let workspace = Workspace::new()?;
+    let (reader, writer) = std::io::pipe()?;
+    let start = Instant::now();
+    let mut command = workspace.command(&std::env::current_exe().context("cannot locate the current executable")?);
+    let child = Child::start(command.args(["observe", target, "--cluster", "bench", "-o", "json"]).stdout(writer))?;
+    // The command holds the writing end, which would hide an early exit.
+    drop(command);
+    let mut lines = BufReader::new(Receiver::from_owned_fd(OwnedFd::from(reader))?).lines();
+    let mut first_view = None;
+    loop {
+        let line = timeout(REPORT_TIMEOUT, lines.next_line()).await.context("the observer printed nothing")??;
+        let first_view = *first_view.get_or_insert(start.elapsed());
+        let report: Value = serde_json::from_str(&line.context("the observer exited")?)?;
+        ensure!(report["members"].as_array().map(Vec::len) == Some(endpoints), "the observer failed: {}", report["nodes"]);
+        if report["settled"] == true {
+            return Ok((first_view, process::peak_of(child.id())?));
+        }
+    }
+}

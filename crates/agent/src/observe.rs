@@ -1,0 +1,162 @@
+//! `bruit observe`: compares the views of the nodes of a Cassandra, Serf or Consul cluster.
+
+mod changes;
+mod metrics;
+mod render;
+mod screen;
+mod setup;
+
+use crate::cli::{Format, ObserveOptions};
+use crate::text::sanitize;
+use crate::{exit, output};
+use anyhow::Result;
+use bruit_interop::cassandra::{BindError, Exchange};
+use bruit_interop::{Denied, Observation, Report, Source};
+use changes::ChangeLog;
+use screen::Screen;
+use setup::{Client, Cluster};
+use std::process::ExitCode;
+use std::time::Duration;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::{mpsc, watch};
+use tokio::time::Instant;
+
+/// How long `--once` waits for a settled report. Phi convicts after about 20 s, and a difference must then last for 8 s more.
+const ONCE_TIMEOUT: Duration = Duration::from_secs(60);
+/// How often the hosts are resolved again while no node answers.
+const RESOLVE_INTERVAL: Duration = Duration::from_secs(30);
+
+/// How reports are shown.
+enum Presenter {
+    /// Only the last report is printed. Until then a terminal shows what it waits for.
+    Once(indicatif::ProgressBar),
+    Json,
+    Screen(Screen),
+    Log(ChangeLog),
+}
+
+pub(crate) fn run(options: &ObserveOptions, format: Format) -> Result<ExitCode> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let outcome = runtime.block_on(async {
+        let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+        let stopped = |signal: u8| Ok(if options.once { ExitCode::from(128 + signal) } else { ExitCode::SUCCESS });
+        tokio::select! {
+            _ = interrupt.recv() => stopped(2),
+            _ = terminate.recv() => stopped(15),
+            outcome = connect(options, format) => outcome,
+        }
+    });
+    // Do not wait for DNS lookups that are still in progress.
+    runtime.shutdown_background();
+    outcome.or_else(|error| {
+        let code = match &error {
+            error if error.is::<Denied>() => exit::DENIED,
+            error if error.is::<setup::Unresolved>() => exit::UNREACHABLE,
+            error if matches!(error.downcast_ref(), Some(BindError::Route(..))) => exit::UNREACHABLE,
+            _ => return Err(error),
+        };
+        eprintln!("bruit: {}", sanitize(&error.to_string()));
+        Ok(code.into())
+    })
+}
+
+async fn connect(options: &ObserveOptions, format: Format) -> Result<ExitCode> {
+    let (cluster, client) = setup::prepare(options).await?;
+    match client {
+        Client::Cassandra(client, exchanges) => observe(client, cluster, exchanges, options, format).await,
+        Client::Serf(client) => observe(client, cluster, None, options, format).await,
+    }
+}
+
+async fn observe(
+    source: impl Source,
+    cluster: Cluster,
+    mut exchanges: Option<mpsc::Receiver<Exchange>>,
+    options: &ObserveOptions,
+    format: Format,
+) -> Result<ExitCode> {
+    let (published, reports) = watch::channel(Report::default());
+    let server = match &options.metrics {
+        Some(address) => Some(metrics::serve(address, reports).await?),
+        None => None,
+    };
+    let mut presenter = Presenter::new(options, format);
+    let mut observation = Observation::start(source, cluster.seeds, cluster.nodes);
+    let (start, mut resolved_at) = (Instant::now(), Instant::now());
+    loop {
+        presenter.show_progress(observation.report());
+        let has_new_answers = observation.next().await?;
+        while let Some(exchange) = exchanges.as_mut().and_then(|exchanges| exchanges.try_recv().ok()) {
+            print_exchange(&exchange, format);
+        }
+        let report = observation.report();
+        if options.once && (report.settled || start.elapsed() >= ONCE_TIMEOUT) {
+            drop(presenter);
+            return Ok(finish(report, format));
+        }
+        if has_new_answers {
+            presenter.show_answers(report);
+        }
+        if server.is_some() {
+            published.send_replace(report.clone());
+        }
+        if !report.is_current() && resolved_at.elapsed() >= RESOLVE_INTERVAL {
+            if let Ok(seeds) = setup::resolve(&cluster.hosts).await {
+                observation.set_seeds(seeds);
+            }
+            resolved_at = Instant::now();
+        }
+    }
+}
+
+impl Presenter {
+    fn new(options: &ObserveOptions, format: Format) -> Presenter {
+        // Exchanges scroll, so they cannot share the terminal with anything that is redrawn.
+        let is_redrawn = !options.cassandra.exchange;
+        match format {
+            _ if options.once => Presenter::Once(if is_redrawn { output::spinner() } else { indicatif::ProgressBar::hidden() }),
+            Format::Json => Presenter::Json,
+            Format::Text if is_redrawn && output::is_interactive(&std::io::stdout()) => Presenter::Screen(Screen::open()),
+            Format::Text => Presenter::Log(ChangeLog::default()),
+        }
+    }
+
+    /// Updates what is redrawn in place, where the ages advance even without answers.
+    fn show_progress(&mut self, report: &Report) {
+        match self {
+            Presenter::Once(spinner) => spinner.set_message(render::awaited(report)),
+            Presenter::Screen(screen) => screen.draw(report),
+            Presenter::Json | Presenter::Log(_) => {}
+        }
+    }
+
+    fn show_answers(&mut self, report: &Report) {
+        match self {
+            Presenter::Json => output::json(report),
+            Presenter::Log(log) => log.print(report),
+            Presenter::Once(_) | Presenter::Screen(_) => {}
+        }
+    }
+}
+
+fn print_exchange(exchange: &Exchange, format: Format) {
+    match format {
+        Format::Json => output::json(&serde_json::json!({ "exchange": exchange })),
+        Format::Text => exchange.to_string().lines().for_each(|line| println!("{}", sanitize(line))),
+    }
+}
+
+/// Prints the report of `--once`, and returns the exit code.
+fn finish(report: &Report, format: Format) -> ExitCode {
+    match format {
+        Format::Json => output::json(report),
+        Format::Text if report.age_seconds.is_some() => render::all(report).iter().for_each(|line| println!("{line}")),
+        Format::Text => {}
+    }
+    if !report.is_current() {
+        let errors = report.nodes.iter().filter_map(|node| Some((node.address, node.error.as_ref()?)));
+        errors.for_each(|(node, error)| eprintln!("bruit: {node}: {}", sanitize(error)));
+        return exit::UNREACHABLE.into();
+    }
+    if report.disagreements.is_empty() { ExitCode::SUCCESS } else { exit::PARTIAL.into() }
+}

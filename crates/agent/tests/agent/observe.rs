@@ -1,0 +1,3 @@
+//! `bruit observe`, against mock nodes and against real clusters.
+
+mod command;
