@@ -10,6 +10,13 @@ fn first_key(path: &str) -> String {
     file.lines().find(|line| !line.starts_with('#')).expect("a key").to_owned()
 }
 
+/// Generates a key that a receiver can tell from the one in `path`. A stream carries only five bits of the key id, so one in 32
+/// random keys cannot be told from the same key with another label.
+fn distinct_key(machine: &Machine, path: &str) -> String {
+    let wire_bits = |path: &str| bruit::read_keys(path).expect("a key file").ids().next().expect("a key").0 & 0x1F;
+    (0..).map(|i| machine.key(&format!("other-{i}.key"))).find(|other| wire_bits(other) != wire_bits(path)).expect("a key")
+}
+
 fn wait_for_members(machine: &Machine, name: &str, n: usize) {
     machine.until(&["members", "--agent", name], |all| count_alive(all) == n);
 }
@@ -51,7 +58,8 @@ fn join_requires_key_and_key_is_never_printed() {
 #[test]
 fn key_or_label_mismatch_is_reported_on_both_sides() {
     let machine = Machine::new();
-    let (key, other) = (machine.key("cluster.key"), machine.key("other.key"));
+    let key = machine.key("cluster.key");
+    let other = distinct_key(&machine, &key);
     let (encrypted, at) = machine.start("a", &["--key-file", &key]);
     let (plaintext, plaintext_at) = machine.start("open", &["--label", "prod"]);
     let (other_key, _) = machine.start("stranger", &["--key-file", &other]);
