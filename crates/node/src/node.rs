@@ -510,7 +510,8 @@ where
                     }
                 }
                 Err(why) => {
-                    s.mismatch = Mismatch::of(why);
+                    let is_first_reply = !s.inbound && s.peer.is_contact();
+                    s.mismatch = Mismatch::of(why).or(is_first_reply.then_some(Mismatch::OtherProtocol));
                     let address = s.address;
                     self.effects.reject_from(None, address, why.0);
                     self.reset_stream(stream);

@@ -23,6 +23,8 @@ pub enum Mismatch {
     Itself,
     /// The peer accepted the connection, and closed it after the first message without replying.
     HungUp,
+    /// The peer replied with something other than a handshake, as Serf and Consul do if they use encryption.
+    OtherProtocol,
 }
 
 // The rejection reasons that indicate a configuration mismatch.
@@ -61,7 +63,10 @@ impl fmt::Display for Mismatch {
             Mismatch::Itself => "is this node itself",
             Mismatch::HungUp => {
                 "closed the connection during the handshake: the keys or cluster labels differ, or only one node has a key; \
-                 see its log for the cause"
+                 see its log for the cause; or it is Serf or Consul, which bruit cannot join but `bruit observe` can inspect"
+            }
+            Mismatch::OtherProtocol => {
+                "replied in another protocol; it may be Serf or Consul, which bruit cannot join but `bruit observe` can inspect"
             }
         })
     }

@@ -142,6 +142,22 @@ fn connection_to_self_is_detected() {
 }
 
 #[test]
+fn reply_in_another_protocol_is_reported_but_a_request_is_not() {
+    for key in [None, Some(7)] {
+        let now = Now { mono: Time(5_000_000), wall: Wall(5_000) };
+        let mut node = Node::new(node(1, "a", key), TestProtocol::default(), Box::new(NoPeers));
+        let contact = node.contact(at(2));
+        let outbound = node.command(now, |p, cx| p.fetch(cx, contact, 1, Class::Bulk));
+        node.stream_opened(now, outbound);
+        let inbound = node.stream_accepted(now, at(3)).unwrap();
+        for stream in [inbound, outbound] {
+            node.stream_receive(now, stream, &[10; 118]);
+        }
+        assert_eq!((node.next_mismatch(), node.next_mismatch()), (Some((at(2), Mismatch::OtherProtocol)), None));
+    }
+}
+
+#[test]
 fn mismatch_is_cleared_when_the_peer_is_gone() {
     let mut w = World::new(0);
     for (i, label) in [(1, "a"), (2, "b")] {
