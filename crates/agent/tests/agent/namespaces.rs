@@ -21,7 +21,7 @@ fn sh(line: &str) -> Result<(), String> {
 
 /// Host namespaces connected by a bridge in a switch namespace. All packet filters are on the switch, because a rule in a host's
 /// own namespace would make its sends fail instead of dropping packets silently.
-struct Network {
+pub(crate) struct Network {
     name: String,
     hosts: u32,
     /// The multicast group that all members join.
@@ -59,7 +59,7 @@ impl Network {
         std::env::temp_dir().join(format!("{}.key", self.name))
     }
 
-    fn host(&self, i: u32) -> String {
+    pub(crate) fn host(&self, i: u32) -> String {
         format!("{}h{i}", self.name)
     }
 
@@ -67,7 +67,7 @@ impl Network {
         sh(&format!("ip netns exec {} iptables {rule}", self.switch()))
     }
 
-    fn drop_packets(&self, filter: &str) {
+    pub(crate) fn drop_packets(&self, filter: &str) {
         self.rule(&format!("-A FORWARD {filter} -j DROP")).expect("a rule");
     }
 
@@ -183,7 +183,7 @@ impl Drop for Member {
 }
 
 /// Creates the namespaces. If that is not allowed, reports the test as skipped and returns `None`.
-fn network(tag: &str, hosts: u32, group: Option<&'static str>) -> Option<Network> {
+pub(crate) fn network(tag: &str, hosts: u32, group: Option<&'static str>) -> Option<Network> {
     Network::up(tag, hosts, group).inspect_err(|why| debian::skipped("network namespaces", why)).ok()
 }
 

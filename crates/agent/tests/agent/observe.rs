@@ -1,3 +1,4 @@
 //! `bruit observe`, against mock nodes and against real clusters.
 
 mod command;
+mod serf;
