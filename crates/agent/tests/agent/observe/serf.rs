@@ -105,15 +105,14 @@ fn follow_serf(machine: &Machine, serf_args: &[&str], our_args: &[&str]) {
     a.run(&["event", "deploy", "v2"]);
     wait_for_event(observe, "deploy", "v2");
 
-    let [failed, left] = ["failed", "left"].map(|status| [row("a", &a, "alive"), row("b", &b, status), row("c", &c, "left")]);
+    let [b_failed, b_left] = ["failed", "left"].map(|status| row("b", &b, status));
+    let (a_alive, c_failed) = (row("a", &a, "alive"), row("c", &c, "failed"));
     drop((b, c));
-    eventually(|| a.members().contains(&failed[2].replace("left", "failed")).then_some(()).ok_or("c has not failed".into()));
-    a.run(&["force-leave", "c"]);
-    agree(&a, observe, &failed);
+    agree(&a, observe, &[a_alive.clone(), b_failed, c_failed.clone()]);
     a.run(&["force-leave", "b"]);
-    agree(&a, observe, &left);
+    agree(&a, observe, &[a_alive.clone(), b_left, c_failed.clone()]);
     a.run(&["force-leave", "-prune", "b"]);
-    agree(&a, observe, &[left[0].clone(), left[2].clone()]);
+    agree(&a, observe, &[a_alive, c_failed]);
 }
 
 #[test]
