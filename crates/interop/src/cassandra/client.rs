@@ -74,8 +74,8 @@ pub(super) struct Shared {
     pub(super) listener: Listener,
     /// Whether any node has replied, which shows that the settings are right.
     pub(super) confirmed: AtomicBool,
-    /// The number of times that a periodic refresh has added or removed endpoints. The other sessions then refresh early, so
-    /// that their views do not differ merely in age.
+    /// The number of times that a periodic refresh has found new endpoints. The other sessions then refresh early, so that
+    /// their views do not differ merely in age.
     pub(super) membership_changes: AtomicU64,
 }
 

@@ -1,7 +1,7 @@
 //! A copy of one node's endpoint states, with a failure detector for each endpoint. It does no I/O.
 
-use super::codec::{Digest, EndpointState, Value, key};
-use crate::{CassandraDetails, Details, Member, Status, View};
+use super::codec::{Ack, Digest, EndpointState, Value, key};
+use crate::{CassandraDetails, Details, MAX_MEMBERS, Member, Status, View};
 use bruit_kit::ArrivalWindow;
 use bruit_proto::Time;
 use std::collections::BTreeMap;
@@ -63,6 +63,9 @@ pub(super) fn text(state: &EndpointState, key: i32) -> Option<&str> {
 }
 
 /// The endpoint states that one node has reported.
+///
+/// An ACK does not identify its SYN, and a late delta can look like a complete state. An endpoint is therefore never removed
+/// because an ACK omits it, but only after the node has requested it from us.
 #[derive(Debug, Default)]
 pub struct Endpoints {
     entries: BTreeMap<SocketAddr, Entry>,
@@ -79,43 +82,33 @@ impl Endpoints {
         self.watched += elapsed.min(MAX_GAP);
     }
 
-    /// Applies the reply to a SYN without digests, and returns whether it added or removed an endpoint.
-    ///
-    /// That reply is the node's whole state. It also replaces newer states, which the node loses when it restarts.
-    pub fn replace(&mut self, states: Vec<EndpointState>) -> bool {
-        let now = self.now();
-        let mut previous = std::mem::take(&mut self.entries);
-        let mut added = false;
-        for state in states {
-            let known = previous.remove(&state.endpoint);
-            added |= known.is_none();
-            let entry = match known {
-                Some(mut entry) if entry.state.generation == state.generation => {
-                    entry.on_heartbeat(state.heartbeat, now);
-                    Entry { state, ..entry }
-                }
-                _ => Entry::new(state, now),
-            };
-            self.entries.insert(entry.state.endpoint, entry);
+    /// Applies an ACK, and returns whether it added an endpoint.
+    pub fn apply(&mut self, ack: Ack) -> bool {
+        let (now, known) = (self.now(), self.entries.len());
+        for request in ack.requests {
+            self.entries.entry(request.endpoint).and_modify(|entry| entry.requested = true);
         }
-        added || !previous.is_empty()
-    }
-
-    /// Applies the reply to a SYN with digests. It cannot add endpoints, since it covers only those that the SYN listed.
-    pub fn merge(&mut self, states: Vec<EndpointState>) {
-        let now = self.now();
-        for state in states {
+        for state in ack.states {
+            let is_full = self.entries.len() >= MAX_MEMBERS;
             match self.entries.get_mut(&state.endpoint) {
-                Some(entry) if state.generation > entry.state.generation => *entry = Entry::new(state, now),
                 Some(entry) if state.generation == entry.state.generation => entry.merge(state, now),
+                Some(entry) if state.generation > entry.state.generation || entry.requested => *entry = Entry::new(state, now),
+                None if !is_full => _ = self.entries.insert(state.endpoint, Entry::new(state, now)),
                 _ => {}
             }
         }
+        self.entries.len() > known
     }
 
-    /// Returns whether the node has reported `endpoint`.
-    pub fn contains(&self, endpoint: SocketAddr) -> bool {
-        self.entries.contains_key(&endpoint)
+    /// Returns whether the node has requested a state that it had reported. It has then forgotten the endpoint, or has an older
+    /// state after a restart. A SYN without digests shows which.
+    pub fn has_requested(&self) -> bool {
+        self.entries.values().any(|entry| entry.requested)
+    }
+
+    /// Removes the endpoints that the node has requested and not reported since. Call it after a reply with all states.
+    pub fn remove_requested(&mut self) {
+        self.entries.retain(|_, entry| !entry.requested);
     }
 
     /// Returns the versions that the node has reported, for the next SYN.
@@ -140,25 +133,29 @@ struct Entry {
     arrivals: ArrivalWindow,
     /// Whether the heartbeat has advanced since this generation was first reported.
     advanced: bool,
+    /// Whether the node has requested this state since it last reported it.
+    requested: bool,
 }
 
 impl Entry {
     fn new(state: EndpointState, now: Time) -> Entry {
         let mut arrivals = ArrivalWindow::new(ArrivalWindow::WINDOW);
         arrivals.record(now, HEARTBEAT_INTERVAL, MAX_GAP);
-        Entry { state, arrivals, advanced: false }
-    }
-
-    fn on_heartbeat(&mut self, heartbeat: i32, now: Time) {
-        if heartbeat > self.state.heartbeat {
-            self.state.heartbeat = heartbeat;
-            self.arrivals.record(now, HEARTBEAT_INTERVAL, MAX_GAP);
-            self.advanced = true;
-        }
+        Entry { state, arrivals, advanced: false, requested: false }
     }
 
     fn merge(&mut self, delta: EndpointState, now: Time) {
-        self.on_heartbeat(delta.heartbeat, now);
+        if delta.heartbeat > self.state.heartbeat {
+            self.state.heartbeat = delta.heartbeat;
+            self.arrivals.record(now, HEARTBEAT_INTERVAL, MAX_GAP);
+            self.advanced = true;
+        }
+        // The host id is among the first values of a generation, so a state that has it is complete.
+        let is_complete_and_current = delta.get(key::HOST_ID).is_some() && delta.heartbeat == self.state.heartbeat;
+        if std::mem::take(&mut self.requested) || is_complete_and_current {
+            self.state = delta;
+            return;
+        }
         let values = &mut self.state.values;
         for value in delta.values {
             match values.iter().position(|known| known.key == value.key) {

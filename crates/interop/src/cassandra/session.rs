@@ -4,7 +4,7 @@
 //! a warning for each SYN with a wrong cluster name, and queues each ACK that it cannot deliver.
 
 use super::client::Shared;
-use super::codec::{Ack, Category, DecodeError, Digest, Framing, Initiate, MAX_VERSION, MIN_VERSION, Message, Syn, key, verb};
+use super::codec::{Ack, Category, DecodeError, Digest, Framing, Initiate, MAX_VERSION, MIN_VERSION, Message, Syn, verb};
 use super::link::{HandshakeError, Inbound, Outbound};
 use super::listener::Refusal;
 use super::{Endpoints, Exchange, silence};
@@ -44,8 +44,6 @@ struct Refresh {
     at: Instant,
     /// The value of [`Shared::membership_changes`] at that time.
     membership_changes: u64,
-    /// Whether the node has since requested a state that it had reported, and so has forgotten it.
-    outdated: bool,
 }
 
 enum Event {
@@ -124,8 +122,8 @@ impl NodeSession {
 
     fn is_refresh_due(&self) -> bool {
         self.refresh.as_ref().is_none_or(|refresh| {
-            let changed =
-                refresh.outdated || refresh.membership_changes != self.shared.membership_changes.load(Ordering::Relaxed);
+            let changes = self.shared.membership_changes.load(Ordering::Relaxed);
+            let changed = self.endpoints.has_requested() || refresh.membership_changes != changes;
             refresh.at.elapsed() >= if changed { MIN_REFRESH_INTERVAL } else { REFRESH_INTERVAL }
         })
     }
@@ -212,37 +210,31 @@ impl NodeSession {
         }
     }
 
+    /// Applies an ACK, and takes it for the reply to the outstanding SYN if there is one.
     fn on_ack(&mut self, ack: Ack) {
-        let Some(mut request) = self.request.take() else { return };
         self.shared.confirmed.store(true, Ordering::Relaxed);
-        if request.digests.is_empty() && !self.has_all_states(&ack) {
-            request.starting = ack == Ack::default();
-            self.request = Some(request);
+        if let Some(request) = &mut self.request
+            && request.digests.is_empty()
+            && ack.states.is_empty()
+        {
+            request.starting = ack.requests.is_empty();
             return;
         }
-        if let Some(exchanges) = self.shared.exchanges.as_ref().filter(|exchanges| exchanges.capacity() > 0) {
-            let _ = exchanges.try_send(Exchange::new(self.node, &request.digests, &ack));
+        let request = self.request.take();
+        if let (Some(request), Some(exchanges)) = (&request, &self.shared.exchanges)
+            && let Ok(permit) = exchanges.try_reserve()
+        {
+            permit.send(Exchange::new(self.node, &request.digests, &ack));
         }
         self.endpoints.advance(std::mem::replace(&mut self.last_ack, Instant::now()).elapsed());
-        if request.digests.is_empty() {
+        let added = self.endpoints.apply(ack);
+        if let Some(request) = request.filter(|request| request.digests.is_empty()) {
+            self.endpoints.remove_requested();
             let periodic = self.refresh.as_ref().is_some_and(|refresh| refresh.at.elapsed() >= REFRESH_INTERVAL);
-            let change = u64::from(self.endpoints.replace(ack.states) && periodic);
+            let change = u64::from(added && periodic);
             let membership_changes = self.shared.membership_changes.fetch_add(change, Ordering::Relaxed) + change;
-            self.refresh = Some(Refresh { at: request.sent, membership_changes, outdated: false });
-        } else {
-            self.endpoints.merge(ack.states);
-            if let Some(refresh) = &mut self.refresh {
-                refresh.outdated |= !ack.requests.is_empty();
-            }
+            self.refresh = Some(Refresh { at: request.sent, membership_changes });
         }
-    }
-
-    /// Distinguishes the reply to a SYN without digests from a late reply to an earlier SYN, which would not repeat the node's
-    /// own host id.
-    fn has_all_states(&self, ack: &Ack) -> bool {
-        let own = broadcast_address(self.node);
-        let has_host_id = || ack.states.iter().any(|state| state.endpoint == own && state.get(key::HOST_ID).is_some());
-        ack.requests.is_empty() && !ack.states.is_empty() && (!self.endpoints.contains(own) || has_host_id())
     }
 
     fn explain_silence(&self) -> PollError {

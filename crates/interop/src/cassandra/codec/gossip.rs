@@ -19,7 +19,7 @@ pub mod key {
     pub const RACK: i32 = 4;
     /// The release.
     pub const RELEASE_VERSION: i32 = 5;
-    /// The identity of the node, which it publishes once in each generation.
+    /// The identity of the node.
     pub const HOST_ID: i32 = 12;
     /// The tokens.
     pub const TOKENS: i32 = 13;

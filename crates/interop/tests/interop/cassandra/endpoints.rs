@@ -1,9 +1,9 @@
 //! Merging and failure detection, in virtual time.
 
 use super::{details, endpoint};
-use bruit_interop::Status;
-use bruit_interop::cassandra::codec::{Digest, EndpointState, Value, VersionedValue, key};
+use bruit_interop::cassandra::codec::{Ack, Digest, EndpointState, Value, VersionedValue, key};
 use bruit_interop::cassandra::{Endpoints, fixture};
+use bruit_interop::{MAX_MEMBERS, Status};
 use std::time::Duration;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -17,9 +17,13 @@ fn delta(heartbeat: i32, values: &[(i32, &str, i32)]) -> EndpointState {
     EndpointState { heartbeat, values: values.collect(), ..full(1) }
 }
 
+fn ack(states: &[EndpointState]) -> Ack {
+    Ack { requests: Vec::new(), states: states.to_vec() }
+}
+
 fn with(state: EndpointState) -> Endpoints {
     let mut endpoints = Endpoints::default();
-    endpoints.replace(vec![state]);
+    endpoints.apply(ack(&[state]));
     endpoints
 }
 
@@ -38,12 +42,12 @@ fn seconds_until_failed(endpoints: &mut Endpoints) -> Option<u32> {
 #[test]
 fn an_endpoint_is_pending_until_its_heartbeat_advances_or_phi_convicts_it() {
     let mut endpoints = with(full(1));
-    endpoints.replace(vec![full(1)]);
+    endpoints.apply(ack(&[full(1)]));
     assert_eq!(status(&endpoints), Status::Pending);
     assert_eq!(seconds_until_failed(&mut endpoints), Some(19));
-    endpoints.replace(vec![full(1)]);
+    endpoints.apply(ack(&[full(1)]));
     assert_eq!(status(&endpoints), Status::Failed);
-    endpoints.merge(vec![delta(101, &[])]);
+    endpoints.apply(ack(&[delta(101, &[])]));
     assert_eq!(status(&endpoints), Status::Alive);
     assert_eq!(seconds_until_failed(&mut endpoints), Some(19));
 }
@@ -52,7 +56,7 @@ fn an_endpoint_is_pending_until_its_heartbeat_advances_or_phi_convicts_it() {
 fn time_without_replies_convicts_nobody() {
     let mut endpoints = with(full(1));
     endpoints.advance(SECOND);
-    endpoints.merge(vec![delta(101, &[])]);
+    endpoints.apply(ack(&[delta(101, &[])]));
     endpoints.advance(3600 * SECOND);
     assert_eq!(status(&endpoints), Status::Alive);
     assert_eq!(seconds_until_failed(&mut endpoints), Some(17));
@@ -61,26 +65,45 @@ fn time_without_replies_convicts_nobody() {
 #[test]
 fn deltas_are_merged_by_generation_and_version() {
     let mut endpoints = with(full(1));
-    endpoints.merge(vec![delta(110, &[(key::LOAD, "5.0", 111), (key::RACK, "older", 1)]), full(2)]);
-    endpoints.merge(vec![delta(105, &[]), EndpointState { generation: 5, ..delta(900, &[(key::DC, "older", 899)]) }]);
+    endpoints.apply(ack(&[delta(110, &[(key::LOAD, "5.0", 111), (key::RACK, "older", 1)])]));
+    endpoints.apply(ack(&[delta(105, &[]), EndpointState { generation: 5, ..delta(900, &[(key::DC, "older", 899)]) }]));
     let view = endpoints.view();
     let merged = details(&view, endpoint(1));
     assert_eq!((merged.heartbeat, merged.load, merged.tokens), (110, Some(5.0), 16));
     assert_eq!((merged.datacenter.as_deref(), merged.rack.as_deref()), (Some("dc1"), Some("rack1")));
     assert_eq!(endpoints.digests(), [Digest { endpoint: endpoint(1), generation: full(1).generation, version: 111 }]);
 
-    endpoints.merge(vec![EndpointState { generation: full(1).generation + 1, ..delta(3, &[]) }]);
+    endpoints.apply(ack(&[EndpointState { generation: full(1).generation + 1, ..delta(3, &[]) }]));
     assert_eq!((status(&endpoints), details(&endpoints.view(), endpoint(1)).load), (Status::Pending, None));
 }
 
 #[test]
-fn a_full_reply_removes_forgotten_endpoints_and_restores_older_states() {
+fn only_a_request_by_the_node_removes_an_endpoint_or_restores_an_older_state() {
     let mut endpoints = Endpoints::default();
-    assert!(endpoints.replace(vec![full(1), full(2)]));
-    assert!(!endpoints.replace(vec![full(2), full(1)]));
+    assert!(endpoints.apply(ack(&[full(1), full(2), full(3)])));
+    assert!(!endpoints.apply(ack(&[full(1)])));
+    endpoints.remove_requested();
+    assert_eq!(endpoints.digests().len(), 3);
+
+    endpoints.apply(Ack { requests: endpoints.digests(), states: Vec::new() });
+    assert!(endpoints.has_requested() && endpoints.view().members.len() == 3);
     // A restarted node knows a dead peer only from its disk, and does not keep the versions of its values.
-    assert!(endpoints.replace(vec![EndpointState { generation: 0, ..delta(-1, &[(key::HOST_ID, "id", 77)]) }]));
-    assert_eq!(endpoints.digests(), [Digest { endpoint: endpoint(1), generation: 0, version: -1 }]);
+    let saved = EndpointState { generation: 0, ..delta(-1, &[(key::HOST_ID, "id", 77)]) };
+    endpoints.apply(ack(&[saved, EndpointState { heartbeat: 50, ..full(2) }]));
+    endpoints.remove_requested();
+    let digest = |index, generation, version| Digest { endpoint: endpoint(index), generation, version };
+    assert_eq!(endpoints.digests(), [digest(1, 0, -1), digest(2, full(2).generation, 50)]);
+}
+
+#[test]
+fn endpoints_and_their_values_are_bounded_across_replies() {
+    let mut endpoints = with(delta(1, &[]));
+    for index in 0..=MAX_MEMBERS as i32 {
+        let other = EndpointState { endpoint: ([127, 2, 0, 1], index as u16).into(), ..delta(1, &[]) };
+        endpoints.apply(ack(&[other, delta(1, &[(100 + index, "", 1)])]));
+    }
+    let view = endpoints.view();
+    assert_eq!((view.members.len(), details(&view, endpoint(1)).other_states.len()), (MAX_MEMBERS, EndpointState::MAX_VALUES));
 }
 
 #[test]
@@ -94,11 +117,11 @@ fn shutdown_and_removal_count_as_left() {
         ("hibernate,true", Status::Alive),
     ] {
         let mut endpoints = with(full(1));
-        endpoints.merge(vec![delta(102, &[(key::STATUS_WITH_PORT, value, 101)])]);
+        endpoints.apply(ack(&[delta(102, &[(key::STATUS_WITH_PORT, value, 101)])]));
         assert_eq!(status(&endpoints), expected, "{value}");
     }
     let mut endpoints = with(full(1));
-    endpoints.merge(vec![delta(i32::MAX, &[])]);
+    endpoints.apply(ack(&[delta(i32::MAX, &[])]));
     assert_eq!(seconds_until_failed(&mut endpoints), None);
     assert_eq!((status(&endpoints), details(&endpoints.view(), endpoint(1)).state.as_deref()), (Status::Left, Some("shutdown")));
 }

@@ -68,10 +68,8 @@ async fn a_forgotten_endpoint_is_removed_and_a_late_delta_removes_nothing() {
                 forgotten.store(true, Relaxed);
                 vec![Ack { requests: vec![Digest { version: 0, ..*digest }], states: Vec::new() }.encode()]
             }
-            None if forgotten.load(Relaxed) => {
-                let digests = vec![Digest { endpoint: own, generation: 1_700_000_000, version: 100 }];
-                vec![fixture::heartbeats(&Syn { digests, ..syn.clone() }).encode(), all_states(&[own, endpoint(1)])]
-            }
+            // As in Cassandra 5.0.9, the late delta has the whole state of the node itself.
+            None if forgotten.load(Relaxed) => vec![all_states(&[own]), all_states(&[own, endpoint(1)])],
             None => vec![all_states(&[own, endpoint(1), endpoint(2)])],
         },
     ));
