@@ -79,7 +79,7 @@ impl Network {
         rules.lines().skip(2).filter_map(|rule| rule.split_whitespace().next()?.parse().ok()).collect()
     }
 
-    fn heal(&self) {
+    pub(crate) fn heal(&self) {
         self.rule("-F").expect("rules are flushed");
     }
 

@@ -1,4 +1,5 @@
 //! `bruit observe`, against mock nodes and against real clusters.
 
+mod cassandra;
 mod command;
 mod serf;
