@@ -24,6 +24,7 @@ use crate::cli::{
     AggregateCommand, Client, EventCommand, EventOptions, Format, HandleOptions, KvCommand, Output, QueryCommand, RotateOptions,
     ServiceCommand, StateCommand, WaitOptions, WatchCommand,
 };
+use crate::exit;
 use crate::output;
 use anyhow::{Context, Result};
 use bruit_api::activity::{Activity, ActivityKind};
@@ -68,15 +69,6 @@ pub(crate) struct Failure {
 }
 
 impl Failure {
-    const FAILED: u8 = 1;
-    const USAGE: u8 = 2;
-    const UNREACHABLE: u8 = 3;
-    const DENIED: u8 = 4;
-    const PARTIAL: u8 = 5;
-    const NOT_FOUND: u8 = 6;
-    const CONFLICT: u8 = 7;
-    const TIMEOUT: u8 = 8;
-
     fn new(code: u8, text: impl Into<String>) -> Failure {
         Failure { code, text: text.into(), is_permanent: false }
     }
@@ -229,7 +221,7 @@ fn request(command: &Client) -> Result<Result<Request, Failure>> {
             let mut patch = TagPatch::new();
             for text in set {
                 let Some((key, value)) = text.split_once('=').filter(|x| !x.0.is_empty()) else {
-                    return Ok(Err(Failure::new(Failure::USAGE, format!("invalid tag `{text}`: expected key=value"))));
+                    return Ok(Err(Failure::new(exit::USAGE, format!("invalid tag `{text}`: expected key=value"))));
                 };
                 patch.insert(key.into(), Some(value.into()));
             }
@@ -314,20 +306,20 @@ fn print_reply(command: &Client, reply: Reply, format: Output) -> Result<ExitCod
 /// Returns the exit code for a successful response, which may still report a failed check or missing members.
 fn exit_code(command: &Client, body: &Value) -> Result<u8, Failure> {
     Ok(match command {
-        Client::Health if !decode::<Health>(body)?.ok => Failure::FAILED,
+        Client::Health if !decode::<Health>(body)?.ok => exit::FAILED,
         Client::Event { subcommand: None, .. } => match decode::<SentEvent>(body)? {
             // No member matches the filter, which is usually a typo.
-            SentEvent { addressed: Some(0), .. } => Failure::NOT_FOUND,
-            SentEvent { met: Some(false), .. } => Failure::PARTIAL,
+            SentEvent { addressed: Some(0), .. } => exit::NOT_FOUND,
+            SentEvent { met: Some(false), .. } => exit::PARTIAL,
             _ => 0,
         },
         Client::Service(ServiceCommand::Ls { name: Some(_) }) if decode::<Instances>(body)?.instances.is_empty() => {
-            Failure::NOT_FOUND
+            exit::NOT_FOUND
         }
-        Client::Reachability if !decode::<Reachability>(body)?.silent.is_empty() => Failure::PARTIAL,
+        Client::Reachability if !decode::<Reachability>(body)?.silent.is_empty() => exit::PARTIAL,
         Client::Aggregate(AggregateCommand::Get { .. } | AggregateCommand::Ls { .. }) => match decode::<Coverage>(body)? {
-            Coverage { of: 0, .. } => Failure::NOT_FOUND,
-            Coverage { answered, of, .. } if answered < of => Failure::PARTIAL,
+            Coverage { of: 0, .. } => exit::NOT_FOUND,
+            Coverage { answered, of, .. } if answered < of => exit::PARTIAL,
             _ => 0,
         },
         _ => 0,
@@ -337,16 +329,16 @@ fn exit_code(command: &Client, body: &Value) -> Result<u8, Failure> {
 fn error_response(reply: &Reply) -> Failure {
     let (status, ProblemDetails { code: cause, detail, .. }) = (reply.status, reply.problem());
     let code = match status {
-        400 => Failure::USAGE,
-        401 | 403 => Failure::DENIED,
-        404 => Failure::NOT_FOUND,
-        _ if cause == ProblemCode::NotSafe => Failure::PARTIAL,
-        408 | 504 => Failure::TIMEOUT,
-        409 | 412 => Failure::CONFLICT,
+        400 => exit::USAGE,
+        401 | 403 => exit::DENIED,
+        404 => exit::NOT_FOUND,
+        _ if cause == ProblemCode::NotSafe => exit::PARTIAL,
+        408 | 504 => exit::TIMEOUT,
+        409 | 412 => exit::CONFLICT,
         // The agent has already retried until its own timeout.
-        429 if cause == ProblemCode::TooManyEvents => Failure::TIMEOUT,
+        429 if cause == ProblemCode::TooManyEvents => exit::TIMEOUT,
         _ if cause == ProblemCode::BadConfig => BAD_CONFIG,
-        _ => Failure::FAILED,
+        _ => exit::FAILED,
     };
     // The client only uses routes that an agent of the same version has.
     let is_unknown_route = status == 405 || cause == ProblemCode::NoSuchRoute;
@@ -356,7 +348,7 @@ fn error_response(reply: &Reply) -> Failure {
         _ => String::new(),
     };
     let detail = if detail.is_empty() { format!("the agent returned HTTP {status}") } else { detail };
-    Failure { code, text: detail + &hint, is_permanent: code == Failure::DENIED || cause == ProblemCode::TlsRequired }
+    Failure { code, text: detail + &hint, is_permanent: code == exit::DENIED || cause == ProblemCode::TlsRequired }
 }
 
 /// Decodes an event of `/v1/stream`. A kind from a newer agent may use a field for another type, so only its name is kept then.
@@ -379,7 +371,7 @@ async fn follow(
             return Ok(ExitCode::SUCCESS);
         }
     }
-    Err(Failure::new(Failure::UNREACHABLE, AGENT_STOPPED))
+    Err(Failure::new(exit::UNREACHABLE, AGENT_STOPPED))
 }
 
 /// Prints a line of a stream. Breaks if the reader has closed standard output.
@@ -387,7 +379,7 @@ fn write_line(line: &str) -> Result<ControlFlow<()>, Failure> {
     let mut out = std::io::stdout().lock();
     match writeln!(out, "{line}").and_then(|()| out.flush()) {
         Err(e) if e.kind() == ErrorKind::BrokenPipe => Ok(ControlFlow::Break(())),
-        Err(e) => Err(Failure::new(Failure::FAILED, format!("cannot write to standard output: {e}"))),
+        Err(e) => Err(Failure::new(exit::FAILED, format!("cannot write to standard output: {e}"))),
         Ok(()) => Ok(ControlFlow::Continue(())),
     }
 }
@@ -410,7 +402,7 @@ mod tests {
     fn an_incomplete_aggregate_exits_5_even_if_no_node_is_named() {
         for line in ["bruit agg get jobs", "bruit agg ls"] {
             let Command::Client(command) = Cli::parse_from(line.split(' ')).command else { panic!("{line}") };
-            for (answered, code) in [(11, Failure::PARTIAL), (12, 0)] {
+            for (answered, code) in [(11, exit::PARTIAL), (12, 0)] {
                 let value = json!({ "answered": answered, "of": 12, "missing": [], "unnamed": 12 - answered });
                 assert_eq!(print_reply(&command, Reply { status: 200, value }, Output::Json).unwrap(), ExitCode::from(code));
             }

@@ -3,6 +3,7 @@
 //! The file has one line of JSON and one with its CRC-32C. It is replaced atomically, so the lock is on a second file.
 
 use super::Failure;
+use crate::exit;
 use bruit_daemon::BAD_CONFIG;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -94,7 +95,7 @@ impl<S: Default + Serialize + DeserializeOwned> Cursor<S> {
         let file = self.file.as_mut().expect("checked above");
         // A full disk may recover, so this is not the exit code that stops a service manager from retrying.
         file.written =
-            written.map_err(|e| Failure::new(Failure::FAILED, format!("cannot save the cursor {}: {e}", file.path.display())))?;
+            written.map_err(|e| Failure::new(exit::FAILED, format!("cannot save the cursor {}: {e}", file.path.display())))?;
         Ok(())
     }
 }
@@ -119,7 +120,7 @@ async fn lock(path: &Path) -> Result<File, Failure> {
         }
     }
     let text = format!("the cursor {} is in use by another process: stop it, or choose another file", path.display());
-    Err(Failure::new(Failure::CONFLICT, text))
+    Err(Failure::new(exit::CONFLICT, text))
 }
 
 fn replace(path: &Path, text: &str, durability: Durability) -> io::Result<()> {

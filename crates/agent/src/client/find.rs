@@ -4,6 +4,7 @@
 
 use super::http::{LIVENESS_TIMEOUT, Socket, with_timeout};
 use super::{Failure, credentials, tls};
+use crate::exit;
 use bruit_daemon::socket_path;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -17,7 +18,7 @@ const PERMISSION_REMEDY: &str = "run this as the agent's user, as a member of th
 pub(super) async fn agent(which: Option<&str>) -> Result<Socket, Failure> {
     match which {
         Some(url) if url.contains("://") => {
-            match parse_url(url).map_err(|why| Failure::new(Failure::USAGE, format!("--agent {url}: {why}")))? {
+            match parse_url(url).map_err(|why| Failure::new(exit::USAGE, format!("--agent {url}: {why}")))? {
                 Target::Tcp(address) => connect_tcp(&address).await,
                 Target::Tls(address) => connect_tls(&address).await,
                 Target::Unix(path) => connect(path).await,
@@ -28,10 +29,9 @@ pub(super) async fn agent(which: Option<&str>) -> Result<Socket, Failure> {
             Ok(Some(path)) => connect(&path).await,
             // No local agent has this name, but it has the form of an address.
             _ if is_address(name) => connect_tcp(name).await,
-            Ok(None) => Err(Failure::new(
-                Failure::UNREACHABLE,
-                format!("no agent named {name:?} is running; {}", describe_running().await),
-            )),
+            Ok(None) => {
+                Err(Failure::new(exit::UNREACHABLE, format!("no agent named {name:?} is running; {}", describe_running().await)))
+            }
             Err(denied) => Err(denied),
         },
         None => only_agent().await,
@@ -100,11 +100,11 @@ async fn only_agent() -> Result<Socket, Failure> {
             1 => return connect(&found.remove(0).1).await,
             _ => {
                 let text = format!("several agents are running, so choose one with --agent; {}", describe_running().await);
-                return Err(Failure::new(Failure::USAGE, text));
+                return Err(Failure::new(exit::USAGE, text));
             }
         }
     }
-    let none = || Failure::new(Failure::UNREACHABLE, "no agent is running: start one with `bruit agent`");
+    let none = || Failure::new(exit::UNREACHABLE, "no agent is running: start one with `bruit agent`");
     Err(denied.unwrap_or_else(none))
 }
 
@@ -145,7 +145,7 @@ async fn connect_tcp(address: &str) -> Result<Socket, Failure> {
     if authorization.is_some() && !peer.ip().to_canonical().is_loopback() {
         let text =
             format!("refusing to send the token to {address} without TLS: use --agent https://{address}, or unset the token");
-        return Err(Failure::permanent(Failure::DENIED, text));
+        return Err(Failure::permanent(exit::DENIED, text));
     }
     Ok(Socket::new(address, address, stream).with_authorization(authorization))
 }
@@ -167,19 +167,19 @@ async fn open_tcp(address: &str) -> Result<TcpStream, Failure> {
 /// Returns the failure for a socket directory that cannot be read.
 fn unreadable_directory(folder: &Path, error: &io::Error) -> Failure {
     let folder = folder.display();
-    Failure::new(Failure::DENIED, format!("cannot look for agents in {folder}: {error}; {PERMISSION_REMEDY}"))
+    Failure::new(exit::DENIED, format!("cannot look for agents in {folder}: {error}; {PERMISSION_REMEDY}"))
 }
 
 fn connect_failure(endpoint: &str, error: &io::Error) -> Failure {
     match error.kind() {
         ErrorKind::PermissionDenied => {
-            Failure::new(Failure::DENIED, format!("cannot reach the agent at {endpoint}: {error}; {PERMISSION_REMEDY}"))
+            Failure::new(exit::DENIED, format!("cannot reach the agent at {endpoint}: {error}; {PERMISSION_REMEDY}"))
         }
         // The listener's backlog is full.
         ErrorKind::WouldBlock => {
-            Failure::new(Failure::TIMEOUT, format!("the agent at {endpoint} is not responding; the request was not sent"))
+            Failure::new(exit::TIMEOUT, format!("the agent at {endpoint} is not responding; the request was not sent"))
         }
-        _ => Failure::new(Failure::UNREACHABLE, format!("cannot reach the agent at {endpoint}: {error}")),
+        _ => Failure::new(exit::UNREACHABLE, format!("cannot reach the agent at {endpoint}: {error}")),
     }
 }
 

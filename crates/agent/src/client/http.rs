@@ -2,6 +2,7 @@
 
 use super::{Failure, HEALTH_PATH, Request};
 use crate::client::AGENT_STOPPED;
+use crate::exit;
 use bruit_api::access::STREAM_DENIED;
 use bruit_api::problem::{ProblemCode, ProblemDetails};
 use http_body_util::{BodyExt, Full, Limited};
@@ -77,10 +78,7 @@ impl Reply {
 pub(super) fn decode<T: DeserializeOwned>(body: &Value) -> Result<T, Failure> {
     T::deserialize(body).map_err(|e| {
         let why = super::print::sanitize(&bruit_http::abridge(&e.to_string()));
-        Failure::new(
-            Failure::FAILED,
-            format!("cannot decode the agent's response: {why}; use the agent's version of this command"),
-        )
+        Failure::new(exit::FAILED, format!("cannot decode the agent's response: {why}; use the agent's version of this command"))
     })
 }
 
@@ -184,7 +182,7 @@ impl Connection {
             .header(header::HOST, &self.host)
             .header(header::CONTENT_TYPE, "application/json")
             .body(Full::new(Bytes::from(body)))
-            .map_err(|e| Failure::new(Failure::USAGE, e.to_string()))?;
+            .map_err(|e| Failure::new(exit::USAGE, e.to_string()))?;
         self.sender.ready().await.map_err(|e| broken(&self.endpoint, &e))?;
         self.sender.send_request(request).await.map_err(|e| broken(&self.endpoint, &e))
     }
@@ -197,12 +195,12 @@ pub(super) async fn with_timeout<T>(
     consequence: &str,
     response: impl Future<Output = Result<T, Failure>>,
 ) -> Result<T, Failure> {
-    let timed_out = |_| Failure::new(Failure::TIMEOUT, format!("the agent at {endpoint} is not responding; {consequence}"));
+    let timed_out = |_| Failure::new(exit::TIMEOUT, format!("the agent at {endpoint} is not responding; {consequence}"));
     timeout(limit, response).await.map_err(timed_out)?
 }
 
 fn broken(endpoint: &str, error: &dyn std::fmt::Display) -> Failure {
-    Failure::new(Failure::UNREACHABLE, format!("{endpoint}: {error}"))
+    Failure::new(exit::UNREACHABLE, format!("{endpoint}: {error}"))
 }
 
 /// A stream of server-sent events.
@@ -236,7 +234,7 @@ impl EventStream {
                 self.scanned = 0;
                 if let Some(reason) = field(&event, STREAM_DENIED) {
                     let text = format!("the agent has ended the stream: {}", super::print::sanitize(reason));
-                    return Err(Failure::permanent(Failure::DENIED, text));
+                    return Err(Failure::permanent(exit::DENIED, text));
                 }
                 if let Some(id) = field(&event, "id:") {
                     self.last_id = Some(id.to_owned());
@@ -245,12 +243,12 @@ impl EventStream {
             }
             self.scanned = self.buffer.len().saturating_sub(1);
             if self.buffer.len() > MAX_EVENT_BYTES {
-                return Err(Failure::new(Failure::FAILED, "the agent sent an event that exceeds the limit of 7 MiB"));
+                return Err(Failure::new(exit::FAILED, "the agent sent an event that exceeds the limit of 7 MiB"));
             }
             let frame = async { Ok(self.body.frame().await) };
             match with_timeout(STREAM_READ_TIMEOUT, &self.endpoint, "events may have been missed", frame).await? {
                 Some(Ok(frame)) => self.buffer.extend(frame.into_data().unwrap_or_default()),
-                Some(Err(e)) => return Err(Failure::new(Failure::UNREACHABLE, format!("{AGENT_STOPPED}: {e}"))),
+                Some(Err(e)) => return Err(Failure::new(exit::UNREACHABLE, format!("{AGENT_STOPPED}: {e}"))),
                 None => return Ok(None),
             }
         }

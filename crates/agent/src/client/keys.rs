@@ -4,6 +4,7 @@ use super::http::{Connection, decode};
 use super::print::{self, sanitize};
 use super::{Failure, Request, find};
 use crate::cli::{Format, Output, RotateOptions};
+use crate::exit;
 use crate::{files, output};
 use bruit::KeyRing;
 use bruit_api::encryption::{ExportedKey, KeyExport, NextRotationStep, Obstacle, RotationPhase as Phase, RotationStep};
@@ -52,7 +53,7 @@ pub(super) async fn rotate(options: &RotateOptions, agent: Option<&str>, format:
         return Ok(ExitCode::SUCCESS);
     }
     let text = "the rotation has stopped; run this command again to continue it, or add --force to go on regardless";
-    Err(Failure::new(Failure::PARTIAL, text))
+    Err(Failure::new(exit::PARTIAL, text))
 }
 
 /// Takes steps until the rotation is done or blocked. `saved` is the id of the key that the `--out` file already has.
@@ -84,7 +85,7 @@ async fn run(
         }
     }
     let text = format!("the rotation did not finish in {MAX_STEPS} steps; `bruit keys ls --cluster` shows who lacks the key");
-    Err(Failure::new(Failure::PARTIAL, text))
+    Err(Failure::new(exit::PARTIAL, text))
 }
 
 async fn take_step(
@@ -122,7 +123,7 @@ async fn save_key(connection: &mut Connection, id: &str, path: &Path) -> Result<
     // The errors of a decoder could quote the key.
     let secret = decode::<ExportedKey>(&reply.into_body()?).ok().map(|exported| Zeroizing::new(exported.secret));
     let key = secret.and_then(|secret| KeyRing::parse(&secret).ok()).filter(|key| key.primary_id().to_string() == id);
-    let key = key.ok_or_else(|| Failure::new(Failure::FAILED, format!("the agent did not return the key {}", sanitize(id))))?;
+    let key = key.ok_or_else(|| Failure::new(exit::FAILED, format!("the agent did not return the key {}", sanitize(id))))?;
     match files::create_secret(path, key.print().as_bytes()) {
         // A concurrent command with the same `--out` has written the same key.
         Err(_) if path.is_file() && bruit::read_keys(path).is_ok_and(|found| found.print() == key.print()) => Ok(()),
@@ -132,7 +133,7 @@ async fn save_key(connection: &mut Connection, id: &str, path: &Path) -> Result<
 
 fn exists(path: &Path, why: &str) -> Failure {
     let remedy = "a key file is never overwritten: choose another name to start a new rotation";
-    Failure::new(Failure::FAILED, format!("{} exists, and {why}; {remedy}", path.display()))
+    Failure::new(exit::FAILED, format!("{} exists, and {why}; {remedy}", path.display()))
 }
 
 fn unwritable(path: &Path, error: &io::Error) -> Failure {

@@ -7,6 +7,7 @@ mod progress;
 use super::http::{decode, escape};
 use super::{Failure, Reply, Request, error_response, find, follow, print};
 use crate::cli::{AckOptions, KvCommand, Output, WriteOptions};
+use crate::exit;
 use crate::output;
 use bruit::kv::MAX_VALUE;
 use bruit_api::kv::{Batch, Change, Entry, Page};
@@ -127,8 +128,8 @@ pub(super) fn failure_of(reply: &Reply) -> Option<Failure> {
     }
     let failure = error_response(reply);
     let code = match reply.status {
-        _ if is_temporary(reply) => Failure::TIMEOUT,
-        413 | 422 | 507 => Failure::CONFLICT,
+        _ if is_temporary(reply) => exit::TIMEOUT,
+        413 | 422 | 507 => exit::CONFLICT,
         _ => failure.code,
     };
     Some(Failure { code, ..failure })
@@ -159,7 +160,7 @@ fn value_from(argument: &OsStr) -> Result<Vec<u8>, Failure> {
     let mut value = Vec::new();
     source.take(MAX_VALUE as u64 + 1).read_to_end(&mut value).map_err(|e| unreadable(&name, &e, help))?;
     if value.len() > MAX_VALUE {
-        return Err(Failure::new(Failure::CONFLICT, format!("{name} exceeds the maximum value size of {MAX_VALUE} bytes")));
+        return Err(Failure::new(exit::CONFLICT, format!("{name} exceeds the maximum value size of {MAX_VALUE} bytes")));
     }
     Ok(value)
 }

@@ -3,6 +3,7 @@
 use super::http::{decode, escape};
 use super::{AGENT_TOO_OLD, Failure, Reply, Request, find, print_reply};
 use crate::cli::{Client, MemberFilter, Output};
+use crate::exit;
 use bruit::Filter;
 use bruit_api::membership::{Member, MembershipMode};
 use bruit_api::process::Info;
@@ -21,7 +22,7 @@ pub(super) fn path(name: Option<&str>, status: Option<&str>, rtt: bool) -> Strin
 pub(super) fn require_rtt(reply: &Reply) -> Result<(), Failure> {
     let members = reply.value.as_array().map_or(std::slice::from_ref(&reply.value), Vec::as_slice);
     if reply.status == 200 && members.iter().any(|member| member.get("rtt").is_none()) {
-        return Err(Failure::new(Failure::FAILED, format!("no round-trip times were reported; {AGENT_TOO_OLD}")));
+        return Err(Failure::new(exit::FAILED, format!("no round-trip times were reported; {AGENT_TOO_OLD}")));
     }
     Ok(())
 }
@@ -47,7 +48,7 @@ pub(super) async fn list(
 }
 
 pub(super) fn parse(filter: &MemberFilter) -> Result<Filter, Failure> {
-    filter.parse().map_err(|why| Failure::new(Failure::USAGE, why))
+    filter.parse().map_err(|why| Failure::new(exit::USAGE, why))
 }
 
 pub(super) fn matches(filter: &Filter, member: &Member) -> bool {

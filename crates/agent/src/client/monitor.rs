@@ -4,6 +4,7 @@ use super::cursor::{Cursor, Durability};
 use super::http::{EventStream, Socket};
 use super::{AGENT_STOPPED, Failure, Request, activity, find, print, write_line};
 use crate::cli::Output;
+use crate::exit;
 use bruit_api::activity::ActivityKind;
 use bruit_api::process::Info;
 use std::path::Path;
@@ -27,7 +28,7 @@ pub(super) async fn run(
     loop {
         // The agent closes a connection whose reader stalls. The next one resumes there, and reports a gap as `lagged`.
         let broken = match print_events(&mut events, format, kinds, &mut cursor).await {
-            Err(failure) if failure.code == Failure::UNREACHABLE => failure,
+            Err(failure) if failure.code == exit::UNREACHABLE => failure,
             outcome => return outcome,
         };
         let Some(id) = events.last_id.take().filter(|id| Some(id) != resumed_after.as_ref()) else { return Err(broken) };
@@ -63,5 +64,5 @@ async fn print_events(
             cursor.save(Durability::ProcessCrash).await?;
         }
     }
-    Err(Failure::new(Failure::UNREACHABLE, AGENT_STOPPED))
+    Err(Failure::new(exit::UNREACHABLE, AGENT_STOPPED))
 }

@@ -4,6 +4,7 @@
 //! behind keep running, because starting a service is a common thing to do, but nothing waits for them.
 
 use super::{Failure, credentials};
+use crate::exit;
 use rustix::process::{Pid, Signal, kill_process_group, test_kill_process_group};
 use std::ffi::OsString;
 use std::fmt;
@@ -206,7 +207,7 @@ impl fmt::Display for Outcome {
 ///
 /// A signal from the terminal does not reach a command's process group, so the caller has to cancel its runs.
 pub(super) fn stop_signal() -> Result<impl Future<Output = ()>, Failure> {
-    let listen = |kind| unix::signal(kind).map_err(|e| Failure::new(Failure::FAILED, format!("cannot handle signals: {e}")));
+    let listen = |kind| unix::signal(kind).map_err(|e| Failure::new(exit::FAILED, format!("cannot handle signals: {e}")));
     let (mut interrupt, mut terminate) = (listen(SignalKind::interrupt())?, listen(SignalKind::terminate())?);
     let hangup = (!is_hangup_ignored()).then(|| listen(SignalKind::hangup())).transpose()?;
     Ok(async move {

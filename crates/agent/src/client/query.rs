@@ -4,6 +4,7 @@ use super::http::{EventStream, decode};
 use super::print::query as text;
 use super::{AGENT_STOPPED, Failure, Request, find};
 use crate::cli::{Format, QueryCommand};
+use crate::exit;
 use crate::output;
 use bruit::query::MAX_PAYLOAD;
 use bruit_api::query::{NewQuery, Outcome, QueryEvent, QueryStart};
@@ -26,12 +27,12 @@ pub(super) async fn run(command: &QueryCommand, agent: Option<&str>, format: For
     let request = Request::with_body("POST", "/v1/queries", &new_query(command)?);
     let socket = find::agent(agent).await?;
     let mut interrupt =
-        signal(SignalKind::interrupt()).map_err(|e| Failure::new(Failure::FAILED, format!("cannot listen for signals: {e}")))?;
+        signal(SignalKind::interrupt()).map_err(|e| Failure::new(exit::FAILED, format!("cannot listen for signals: {e}")))?;
     let mut report = None;
     let query = async {
         let mut events = socket.request_stream(&request, None).await?;
         let (first, QueryEvent::Start(start)) = next(&mut events).await? else {
-            return Err(Failure::new(Failure::FAILED, "the agent's response does not begin with the addressed members"));
+            return Err(Failure::new(exit::FAILED, "the agent's response does not begin with the addressed members"));
         };
         report.insert(Report::new(start, &first, format)).follow(&mut events).await
     };
@@ -42,7 +43,7 @@ pub(super) async fn run(command: &QueryCommand, agent: Option<&str>, format: For
     };
     let Some(Report { pending, printer, .. }) = report else {
         return outcome.map_err(|failure| match failure.code {
-            INTERRUPTED | Failure::UNREACHABLE => with_note(failure, "no result has arrived, but the query may have started"),
+            INTERRUPTED | exit::UNREACHABLE => with_note(failure, "no result has arrived, but the query may have started"),
             _ => failure,
         });
     };
@@ -71,20 +72,20 @@ fn payload(argument: &OsStr) -> Result<Vec<u8>, Failure> {
     let mut payload = Vec::new();
     if argument == "-" {
         let read = std::io::stdin().take(MAX_PAYLOAD as u64 + 1).read_to_end(&mut payload);
-        read.map_err(|e| Failure::new(Failure::FAILED, format!("cannot read standard input: {e}")))?;
+        read.map_err(|e| Failure::new(exit::FAILED, format!("cannot read standard input: {e}")))?;
     } else {
         payload.extend(argument.as_encoded_bytes());
     }
     if payload.len() > MAX_PAYLOAD {
         let text = format!("the payload exceeds the limit of {MAX_PAYLOAD} bytes: store it with `bruit kv put` and send its key");
-        return Err(Failure::new(Failure::USAGE, text));
+        return Err(Failure::new(exit::USAGE, text));
     }
     Ok(payload)
 }
 
 /// Returns the next event, as JSON and decoded. The stream must not end before the summary.
 async fn next(events: &mut EventStream) -> Result<(Value, QueryEvent), Failure> {
-    let json = events.next().await?.ok_or_else(|| Failure::new(Failure::UNREACHABLE, AGENT_STOPPED))?;
+    let json = events.next().await?.ok_or_else(|| Failure::new(exit::UNREACHABLE, AGENT_STOPPED))?;
     decode(&json).map(|event| (json, event))
 }
 
@@ -116,7 +117,7 @@ impl Report {
                 }
                 (json, QueryEvent::Summary(summary)) => {
                     self.printer.print(&json, text::summary(&self.start, &summary.counts));
-                    return Ok(ExitCode::from(if succeeded == self.start.nodes.len() { 0 } else { Failure::PARTIAL }));
+                    return Ok(ExitCode::from(if succeeded == self.start.nodes.len() { 0 } else { exit::PARTIAL }));
                 }
                 (json, _) => self.printer.print(&json, String::new()),
             }

@@ -3,6 +3,7 @@
 use super::http::{Socket, escape};
 use super::{Failure, Request, find, print};
 use crate::cli::Output;
+use crate::exit;
 use crate::output;
 use bruit_api::state::{Namespace, Reset};
 use serde::Serialize;
@@ -39,7 +40,7 @@ pub(super) async fn run(socket: Socket, agent: Option<&str>, namespace: &str, fo
     let now = loop {
         let now = match find::agent(agent).await?.request(&poll).await?.decode() {
             // No key was restored, so the namespace no longer exists.
-            Err(failure) if failure.code == Failure::NOT_FOUND => Namespace::default(),
+            Err(failure) if failure.code == exit::NOT_FOUND => Namespace::default(),
             now => now?,
         };
         let left = now.left;
@@ -52,7 +53,7 @@ pub(super) async fn run(socket: Socket, agent: Option<&str>, namespace: &str, fo
         }
         if last.1.elapsed() >= STALL_TIMEOUT {
             let text = format!("timed out waiting for the values of {left} of {writers} writers; the agent keeps retrying");
-            return Err(Failure::new(Failure::TIMEOUT, text));
+            return Err(Failure::new(exit::TIMEOUT, text));
         }
         sleep(POLL_INTERVAL).await;
     };

@@ -1,6 +1,7 @@
 //! The client's side of TLS.
 
 use super::{Failure, credentials};
+use crate::exit;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
@@ -19,7 +20,7 @@ pub(super) async fn connect(address: &str, stream: TcpStream) -> Result<TlsStrea
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
     // An IPv6 address may have a zone.
     let name = ServerName::try_from(host.split('%').next().unwrap_or(host).to_owned())
-        .map_err(|_| Failure::new(Failure::USAGE, format!("{host} is not a valid name for a TLS server")))?;
+        .map_err(|_| Failure::new(exit::USAGE, format!("{host} is not a valid name for a TLS server")))?;
     connector()?.connect(name, stream).await.map_err(|error| handshake_failure(address, &error))
 }
 
@@ -47,12 +48,12 @@ fn handshake_failure(address: &str, error: &io::Error) -> Failure {
                 }
                 _ => super::print::sanitize(&why.to_string()),
             };
-            Failure::permanent(Failure::DENIED, format!("cannot trust the certificate of {address}: {why}"))
+            Failure::permanent(exit::DENIED, format!("cannot trust the certificate of {address}: {why}"))
         }
         Some(Error::InvalidMessage(_)) => {
-            Failure::permanent(Failure::USAGE, format!("{address} does not serve TLS: use http://, or set the agent's tls_cert"))
+            Failure::permanent(exit::USAGE, format!("{address} does not serve TLS: use http://, or set the agent's tls_cert"))
         }
-        _ => Failure::new(Failure::UNREACHABLE, format!("the TLS handshake with {address} failed: {error}")),
+        _ => Failure::new(exit::UNREACHABLE, format!("the TLS handshake with {address} failed: {error}")),
     }
 }
 

@@ -5,6 +5,7 @@ mod condition;
 use super::Failure;
 use super::print::sanitize;
 use crate::cli::{Format, WaitOptions};
+use crate::exit;
 use crate::output;
 use condition::{Condition, Observation};
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
@@ -49,7 +50,7 @@ pub(super) async fn run(options: &WaitOptions, agent: Option<&str>, format: Form
         return Ok(ExitCode::SUCCESS);
     }
     let limit = humantime::format_duration(options.timeout);
-    Err(Failure::new(Failure::TIMEOUT, format!("timed out after {limit} waiting for {}", describe_unmet(&checks))))
+    Err(Failure::new(exit::TIMEOUT, format!("timed out after {limit} waiting for {}", describe_unmet(&checks))))
 }
 
 /// Checks the conditions in turn until the latest check of each has passed.
@@ -63,7 +64,7 @@ async fn poll(checks: &mut [Check<'_>], agent: Option<&str>) -> Result<(), Failu
             spinner.set_message(describe_unmet(checks));
             checks[i].latest = match timeout(CHECK_TIMEOUT, checks[i].condition.observe(agent)).await {
                 Ok(Ok(observation)) => observation,
-                Ok(Err(failure)) if [Failure::UNREACHABLE, Failure::TIMEOUT].contains(&failure.code) => {
+                Ok(Err(failure)) if [exit::UNREACHABLE, exit::TIMEOUT].contains(&failure.code) => {
                     Observation::unmet(failure.text)
                 }
                 Ok(Err(failure)) => return Err(failure),

@@ -12,6 +12,7 @@ use super::print::sanitize;
 use super::process::{Invocation, Outcome, stop_signal};
 use super::{Failure, members};
 use crate::cli::{WatchCommand, WatchOptions};
+use crate::exit;
 use bruit_daemon::BAD_CONFIG;
 use futures_util::FutureExt;
 use scheduler::Scheduler;
@@ -84,7 +85,7 @@ async fn follow(mut source: Source<'_>, agent: Option<&str>, mut publisher: Publ
             }
         }
         .await;
-        let is_mistake = [Failure::USAGE, Failure::DENIED, Failure::NOT_FOUND, Failure::CONFLICT].contains(&failure.code);
+        let is_mistake = [exit::USAGE, exit::DENIED, exit::NOT_FOUND, exit::CONFLICT].contains(&failure.code);
         if failure.is_permanent || (is_mistake && !publisher.has_published) {
             return Err(failure);
         }

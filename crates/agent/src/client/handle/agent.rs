@@ -3,6 +3,7 @@
 use crate::client::http::Socket;
 use crate::client::print::sanitize;
 use crate::client::{Failure, Request, find};
+use crate::exit;
 use bruit_api::encryption::EncryptMode;
 use bruit_api::membership::MembershipMode;
 use bruit_api::process::Info;
@@ -46,7 +47,7 @@ impl Agent {
             Ok(Agent { name: info.name.clone(), endpoint, requirements, info: watch::Sender::new(info) })
         };
         let log = |problem: &str| eprintln!("bruit: waiting for the agent: {}", sanitize(problem));
-        retry(attempt, |failure| is_transient(failure) && failure.code != Failure::DENIED, log).await
+        retry(attempt, |failure| is_transient(failure) && failure.code != exit::DENIED, log).await
     }
 
     pub(super) async fn socket(&self) -> Result<Socket, Failure> {
@@ -62,7 +63,7 @@ impl Agent {
         let info: Info = self.request(&Request::get("/v1/info")).await?;
         if info.name != self.name {
             let text = format!("the agent at {} is now {:?} instead of {:?}", self.endpoint, info.name, self.name);
-            return Err(Failure::new(Failure::CONFLICT, text));
+            return Err(Failure::new(exit::CONFLICT, text));
         }
         self.requirements.check(&info)?;
         self.info.send_replace(info.clone());
@@ -84,7 +85,7 @@ impl Agent {
 
 /// Returns whether a failure may pass by itself. A starting agent denies access until it has set the mode of its socket.
 pub(super) fn is_transient(failure: &Failure) -> bool {
-    !failure.is_permanent && [Failure::UNREACHABLE, Failure::TIMEOUT, Failure::FAILED, Failure::DENIED].contains(&failure.code)
+    !failure.is_permanent && [exit::UNREACHABLE, exit::TIMEOUT, exit::FAILED, exit::DENIED].contains(&failure.code)
 }
 
 /// Repeats `attempt` while it fails in a way that `should_retry` accepts. Each new problem is passed to `log`.
@@ -117,7 +118,7 @@ impl Requirements {
         if self.full_membership && info.membership == MembershipMode::Partial {
             let text =
                 "member events and queries need full membership, but the agent uses partial membership: handle only `user`";
-            return Err(Failure::new(Failure::CONFLICT, text));
+            return Err(Failure::new(exit::CONFLICT, text));
         }
         Ok(())
     }

@@ -6,6 +6,7 @@ use super::members::{Entry, Snapshot};
 use super::worker::{Job, Record, origin};
 use crate::client::http::{EventStream, STREAM_READ_TIMEOUT};
 use crate::client::{AGENT_STOPPED, Failure, HEALTH_PATH, Request, activity};
+use crate::exit;
 use bruit_api::activity::{Activity, ActivityKind as Kind};
 use bruit_api::health::Health;
 use bruit_api::membership::{Member, MemberCounts};
@@ -191,7 +192,7 @@ impl Reader {
 }
 
 fn stopped() -> Failure {
-    Failure::new(Failure::UNREACHABLE, AGENT_STOPPED)
+    Failure::new(exit::UNREACHABLE, AGENT_STOPPED)
 }
 
 /// Returns whether the agent has had time to find the live members again: about twice what it takes to detect a failure.

@@ -6,6 +6,7 @@ use super::worker::Job;
 use crate::client::http::{Connection, EventStream, decode};
 use crate::client::process::{Captured, Outcome};
 use crate::client::{AGENT_STOPPED, Failure, Request};
+use crate::exit;
 use bruit_api::bytes;
 use bruit_api::query::{Answer, Answered, Claim, HandlerEvent, IncomingQuery, NewHandler};
 use std::convert::Infallible;
@@ -21,11 +22,11 @@ pub(super) async fn register(handler: &Handler, agent: &Agent) -> Result<EventSt
         let request = Request::with_body("POST", "/v1/query-handlers", &NewHandler { names: handler.filter.queries.listed() });
         let mut stream = agent.socket().await?.request_stream(&request, None).await?;
         // The first event is `ready`.
-        stream.next().await?.ok_or_else(|| Failure::new(Failure::UNREACHABLE, AGENT_STOPPED))?;
+        stream.next().await?.ok_or_else(|| Failure::new(exit::UNREACHABLE, AGENT_STOPPED))?;
         Ok(stream)
     };
     // A read-only listener will never accept the registration.
-    let should_retry = |failure: &Failure| is_transient(failure) && failure.code != Failure::DENIED;
+    let should_retry = |failure: &Failure| is_transient(failure) && failure.code != exit::DENIED;
     retry(attempt, should_retry, |problem| handler.log(format_args!("waiting to register for queries: {problem}"))).await
 }
 
@@ -72,7 +73,7 @@ pub(super) async fn claim(agent: &Agent, query: &IncomingQuery) -> Result<Claime
     let sent = Instant::now();
     let claim: Claim = connection.request(&Request::new("POST", format!("/v1/queries/{}/claim", query.id))).await?.decode()?;
     match Duration::from_millis(claim.remaining_ms.saturating_sub(sent.elapsed().as_millis() as u64 + 1)) {
-        Duration::ZERO => Err(Failure::new(Failure::TIMEOUT, "its deadline has passed")),
+        Duration::ZERO => Err(Failure::new(exit::TIMEOUT, "its deadline has passed")),
         remaining => Ok(Claimed { remaining, claim, connection }),
     }
 }

@@ -12,6 +12,7 @@ use crate::cli::{Format, MemberEvent};
 use crate::client::cursor::{Cursor, Durability};
 use crate::client::process::{Captured, GRACE_PERIOD, Invocation, Outcome};
 use crate::client::{Failure, Request};
+use crate::exit;
 use bruit_api::activity::Activity;
 use bruit_api::bytes;
 use bruit_api::events::RecentEvent;
@@ -298,7 +299,7 @@ impl Worker {
         };
         tokio::select! {
             written = tokio::task::spawn_blocking(move || print(&printed)) => {
-                unwind(written).map_err(|e| Failure::new(Failure::FAILED, format!("cannot write to standard output: {e}")))
+                unwind(written).map_err(|e| Failure::new(exit::FAILED, format!("cannot write to standard output: {e}")))
             }
             () = give_up => Ok(()),
         }
@@ -326,5 +327,5 @@ fn age(time_ms: u64) -> Duration {
 }
 
 fn malformed(why: String) -> Failure {
-    Failure::new(Failure::FAILED, format!("cannot decode the agent's response: {why}"))
+    Failure::new(exit::FAILED, format!("cannot decode the agent's response: {why}"))
 }

@@ -9,6 +9,7 @@ use super::progress::Progress;
 use super::{unreadable, write_batch};
 use crate::cli::AckOptions;
 use crate::client::Failure;
+use crate::exit;
 use bruit::kv::{MAX_CHANGES, MAX_WRITE};
 use bruit_api::kv::Change;
 use bruit_daemon::BAD_CONFIG;
@@ -131,12 +132,12 @@ impl Import<'_> {
                 Err(failure) => failure,
             };
             let rest = match failure.code {
-                Failure::CONFLICT if part.len() > 1 => {
+                exit::CONFLICT if part.len() > 1 => {
                     size = part.len() / 2;
                     continue;
                 }
-                Failure::CONFLICT | Failure::USAGE | Failure::DENIED => "the rest are not".into(),
-                Failure::PARTIAL => format!("the next {} are applied but unconfirmed: run the import again", part.len()),
+                exit::CONFLICT | exit::USAGE | exit::DENIED => "the rest are not".into(),
+                exit::PARTIAL => format!("the next {} are applied but unconfirmed: run the import again", part.len()),
                 _ => format!("the next {} may or may not be: run the import again", part.len()),
             };
             return Err(self.stopped(batch.positions[start], failure, &rest));

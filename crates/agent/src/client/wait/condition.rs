@@ -3,6 +3,7 @@
 use crate::cli::{StateCommand, WaitOptions};
 use crate::client::http::{Reply, escape};
 use crate::client::{Failure, HEALTH_PATH, Request, error_response, find, kv, service, state_request};
+use crate::exit;
 use bruit_api::health::Health;
 use bruit_api::kv::{Entry, ReplicaStatus, Stage};
 use bruit_api::membership::{Member, MembershipMode, Peers};
@@ -206,7 +207,7 @@ async fn get(agent: Option<&str>, path: &str) -> Result<Reply, Failure> {
     let reply = find::agent(agent).await?.request(&Request::get(path)).await?;
     // The agent is starting, stopping, bootstrapping or overloaded, or a proxy cannot reach it.
     if [429, 502, 503].contains(&reply.status) {
-        return Err(Failure { code: Failure::UNREACHABLE, ..error_response(&reply) });
+        return Err(Failure { code: exit::UNREACHABLE, ..error_response(&reply) });
     }
     Ok(reply)
 }

@@ -2,6 +2,7 @@
 
 use crate::client::http::EventStream;
 use crate::client::{AGENT_TOO_OLD, Failure, HEALTH_PATH, Request, find};
+use crate::exit;
 use bruit_api::health::Health;
 use bruit_api::membership::MembershipMode;
 use bruit_api::process::Info;
@@ -27,10 +28,10 @@ impl<'a> Session<'a> {
         if info.membership == MembershipMode::Partial {
             let why =
                 "a watch needs full membership: with partial membership, an agent has no member list, store, ring or services";
-            return Err(Failure::new(Failure::CONFLICT, why));
+            return Err(Failure::new(exit::CONFLICT, why));
         }
         if get::<Health>(agent, HEALTH_PATH).await?.synced.is_none() {
-            return Err(Failure::new(Failure::CONFLICT, AGENT_TOO_OLD));
+            return Err(Failure::new(exit::CONFLICT, AGENT_TOO_OLD));
         }
         Ok(Session { agent, process: (info.pid, info.started_ms) })
     }
@@ -56,5 +57,5 @@ async fn get<T: DeserializeOwned>(agent: Option<&str>, path: &str) -> Result<T, 
 
 /// Returns the failure for an agent that has no reliable snapshot now, but may have one later.
 pub(super) fn unavailable(why: impl Into<String>) -> Failure {
-    Failure::new(Failure::UNREACHABLE, why)
+    Failure::new(exit::UNREACHABLE, why)
 }
