@@ -56,8 +56,6 @@ pub struct NextRotationStep {
     pub epoch: Option<u32>,
     /// The `key` of the previous response. In a first request, it only permits continuing the rotation to this key.
     pub key: Option<String>,
-    /// The milliseconds since the first request. A member that has left in that time is an obstacle.
-    pub elapsed_ms: u32,
 }
 
 keywords! {
@@ -89,8 +87,6 @@ pub struct RotationStep {
     pub members: usize,
     /// The members that stop the rotation, unless it is forced.
     pub obstacles: Vec<Obstacle>,
-    /// The members that had left before the rotation, and do not get the key.
-    pub left: Vec<String>,
 }
 
 keywords! {

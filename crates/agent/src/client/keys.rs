@@ -34,7 +34,6 @@ struct Outcome {
     members: usize,
     /// The members that stopped the rotation, or that `--force` disregarded.
     obstacles: Vec<Obstacle>,
-    left: Vec<String>,
     elapsed_ms: u64,
 }
 
@@ -66,7 +65,6 @@ async fn run(
     let (start, mut outcome) = (Instant::now(), Outcome::default());
     let mut next = NextRotationStep { force: options.force, key: saved, ..NextRotationStep::default() };
     for count in 0..MAX_STEPS {
-        next.elapsed_ms = start.elapsed().as_millis() as u32;
         let step = take_step(connection, &next, options).await?;
         if let (Some(path), Some(key)) = (&options.out, step.key.as_ref().filter(|_| step.key != next.key)) {
             save_key(connection, key, path).await?;
@@ -81,7 +79,7 @@ async fn run(
         outcome.obstacles.extend(step.obstacles);
         if matches!(step.phase, Phase::Done | Phase::Blocked) {
             let (complete, elapsed_ms) = (step.phase == Phase::Done, start.elapsed().as_millis() as u64);
-            return Ok(Outcome { complete, key: step.key, members: step.members, left: step.left, elapsed_ms, ..outcome });
+            return Ok(Outcome { complete, key: step.key, members: step.members, elapsed_ms, ..outcome });
         }
     }
     let text = format!("the rotation did not finish in {MAX_STEPS} steps; `bruit keys ls --cluster` shows who lacks the key");
@@ -154,10 +152,6 @@ fn print_outcome(outcome: &Outcome, options: &RotateOptions) {
     }
     if outcome.complete && !outcome.obstacles.is_empty() {
         eprintln!("bruit: warning: because of --force, these members may be locked out until their key file has the new key");
-    }
-    if outcome.complete && !outcome.left.is_empty() {
-        let names = sanitize(&outcome.left.join(", "));
-        eprintln!("bruit: warning: members that have left need the new key in their key file to return: {names}");
     }
 }
 

@@ -177,6 +177,21 @@ fn an_interrupted_rotation_is_resumed_elsewhere_and_includes_a_new_member() {
 }
 
 #[test]
+fn an_agent_that_was_stopped_gracefully_blocks_the_rotation_until_it_is_pruned() {
+    let cluster = Cluster::new();
+    let (_a, b) = (cluster.start("a"), cluster.start("b"));
+    cluster.await_members(&["a"], 2);
+    b.signal("-TERM");
+    cluster.machine.wait_for_status("a", "b", "left");
+    let (stopped, report) = cluster.rotate_despite("b", &["--agent", "a"]);
+    assert_exit(&stopped, 5);
+    assert_eq!((obstacles(&report), cluster.keys("a")), (vec!["b left".into()], cluster.keys_in(&cluster.key_file)));
+
+    assert_exit(&cluster.machine.bruit(&["force-leave", "b", "--prune", "--force", "--agent", "a"]), 0);
+    assert_eq!(cluster.rotate(&["--agent", "a"])["members"], 1);
+}
+
+#[test]
 fn concurrent_rotations_converge() {
     let (cluster, names) = (Cluster::new(), ["a", "b", "c"]);
     let _agents = names.map(|name| cluster.start(name));
@@ -223,7 +238,7 @@ fn members_that_cannot_take_part_are_named_and_force_goes_on() {
     let report = cluster.rotate(&["--agent", "a", "--force"]);
     assert_eq!((cluster.keys("a"), cluster.keys("c")), (json!([report["key"]]), cluster.keys_in(&cluster.key_file)));
     assert_eq!(cluster.keys("b"), cluster.keys("a"), "a member without a disk takes the key into memory");
-    assert_eq!(report["left"], json!(["library"]));
+    assert!(obstacles(&report).contains(&"library left".into()), "{report}");
     assert!(obstacles(&report).iter().any(|obstacle| obstacle.starts_with("c ")), "{report}");
 }
 

@@ -15,13 +15,8 @@ use tokio::time::sleep;
 const RETIRE_DELAY: Duration = Duration::from_secs(1);
 
 /// Surveys the cluster and takes the next step, unless a member stands in the way and the rotation is not forced.
-pub(super) async fn step(
-    agent: &Agent,
-    mut coordinator: Coordinator,
-    is_forced: bool,
-    elapsed: Duration,
-) -> Result<RotationStep, Problem> {
-    let mut survey = survey(agent, elapsed).await?;
+pub(super) async fn step(agent: &Agent, mut coordinator: Coordinator, is_forced: bool) -> Result<RotationStep, Problem> {
+    let mut survey = survey(agent).await?;
     let includes_self = survey.members.first().is_some_and(|member| member.record.name() == agent.node.name());
     let step = includes_self.then(|| coordinator.next(&survey.statuses));
     let resumes = survey.statuses.iter().any(|status| status.proposal.is_some());
@@ -36,7 +31,6 @@ pub(super) async fn step(
         resumes,
         members: survey.members.len(),
         obstacles: survey.obstacles,
-        left: survey.left,
     })
 }
 

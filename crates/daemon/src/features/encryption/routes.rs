@@ -13,7 +13,6 @@ use bruit_api::encryption::{KeyExport, Keys, MemberKeys, NextRotationStep, Rotat
 use bruit_http::{Body, Caller, JsonResult, Problem, Routes, body_json};
 use bruit_rotation::{Coordinator, Status, parse_key_id};
 use std::sync::Arc;
-use std::time::Duration;
 use tracing::info;
 use zeroize::Zeroizing;
 
@@ -48,7 +47,7 @@ async fn members(State(agent): State<Arc<Agent>>) -> JsonResult<Vec<MemberKeys>>
 }
 
 async fn rotation(State(agent): State<Arc<Agent>>, Extension(caller): Extension<Caller>, body: Body) -> JsonResult<RotationStep> {
-    let NextRotationStep { force, epoch, key, elapsed_ms } = body_json(&body)?;
+    let NextRotationStep { force, epoch, key } = body_json(&body)?;
     let coordinator = Coordinator { epoch, key: key.as_deref().map(key_id).transpose()? };
     let settings = agent.settings();
     // While a cluster migrates, some of its nodes may be in no member list.
@@ -68,7 +67,7 @@ async fn rotation(State(agent): State<Arc<Agent>>, Extension(caller): Extension<
     if epoch.is_none() {
         info!(target: LOG, force, by = %caller, "key rotation requested");
     }
-    Ok(Json(rotate::step(&agent, coordinator, force, Duration::from_millis(elapsed_ms.into())).await?))
+    Ok(Json(rotate::step(&agent, coordinator, force).await?))
 }
 
 /// Returns a key that came from a rotation. As a POST, this is never served in plaintext beyond loopback.

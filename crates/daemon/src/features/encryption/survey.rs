@@ -26,8 +26,6 @@ pub(super) struct Survey {
     /// The status of each of them.
     pub(super) statuses: Vec<Status>,
     pub(super) obstacles: Vec<Obstacle>,
-    /// The names of the members that had left before the rotation began.
-    pub(super) left: Vec<String>,
 }
 
 /// Returns all members, starting with this agent, and the status that each has published.
@@ -39,8 +37,8 @@ pub(super) async fn published(node: &Node) -> Result<Vec<(Member, Option<Status>
     node.handle().inspect(list).await
 }
 
-/// Surveys the cluster, for a rotation that has been running for `elapsed`.
-pub(super) async fn survey(agent: &Agent, elapsed: Duration) -> Result<Survey, Stopped> {
+/// Surveys the cluster.
+pub(super) async fn survey(agent: &Agent) -> Result<Survey, Stopped> {
     let start = Instant::now();
     let mut replies: BTreeMap<PeerId, Reply> = BTreeMap::new();
     loop {
@@ -53,7 +51,7 @@ pub(super) async fn survey(agent: &Agent, elapsed: Duration) -> Result<Survey, S
         replies.extend(unasked.into_iter().zip(answers).filter_map(|(id, reply)| Some((id, reply?))));
 
         // Read the members again, to include those that have joined or failed meanwhile.
-        let survey = assess(agent, &mut replies, elapsed + start.elapsed()).await?;
+        let survey = assess(agent, &mut replies).await?;
         let may_pass = |obstacle: &Obstacle| {
             matches!(obstacle.reason, Reason::Suspect | Reason::Unresponsive | Reason::Unsupported | Reason::UnknownMembers)
         };
@@ -65,17 +63,14 @@ pub(super) async fn survey(agent: &Agent, elapsed: Duration) -> Result<Survey, S
 }
 
 /// Judges each member. Removes the replies that are worth asking for again.
-async fn assess(agent: &Agent, replies: &mut BTreeMap<PeerId, Reply>, elapsed: Duration) -> Result<Survey, Stopped> {
-    let (members, now) = (published(&agent.node).await?, agent.node.now());
+async fn assess(agent: &Agent, replies: &mut BTreeMap<PeerId, Reply>) -> Result<Survey, Stopped> {
+    let members = published(&agent.node).await?;
     let known = members.iter().filter(|(member, _)| member.status != Liveness::Left).count();
     let mut survey = Survey::default();
     for (member, status) in members {
         let (name, reply) = (member.record.name(), replies.get(&member.id()).filter(|_| member.status.is_live()).cloned());
         let reason = match (member.status, status, &reply) {
-            (Liveness::Left, ..) if now.since(member.since) > elapsed => {
-                survey.left.push(name.into());
-                continue;
-            }
+            // An agent also leaves when it is stopped for a restart.
             (Liveness::Left, ..) => Some(Reason::Left),
             (Liveness::Dead, ..) => Some(Reason::Dead),
             (Liveness::Suspect, ..) => Some(Reason::Suspect),
@@ -105,9 +100,9 @@ async fn assess(agent: &Agent, replies: &mut BTreeMap<PeerId, Reply>, elapsed: D
 /// Describes an obstacle and its remedy.
 pub(super) fn obstacle(node: &str, reason: Reason, reply: Option<&Reply>) -> Obstacle {
     let detail = match reason {
-        Reason::Dead => "is down: start it, or remove it with `bruit force-leave`".into(),
-        Reason::Suspect => "is suspected to be down: start it, or remove it with `bruit force-leave`".into(),
-        Reason::Left => "left during the rotation: if it is restarting, wait until it has joined".into(),
+        Reason::Dead => "is down: start it, or remove it with `bruit force-leave --prune`".into(),
+        Reason::Suspect => "is suspected to be down: start it, or remove it with `bruit force-leave --prune`".into(),
+        Reason::Left => "has left: start it, or if it will not return, remove it with `bruit force-leave --prune`".into(),
         Reason::Unsupported => "is too old, is a library node, or does not encrypt: upgrade it, or rotate by key files".into(),
         Reason::Permissive => "accepts plaintext: set `encrypt = \"require\"` on it".into(),
         Reason::NotStored => {
