@@ -27,9 +27,9 @@ pub(super) fn summary(report: &Report) -> Vec<String> {
     let verdict = match (answering, report.disagreements.len(), report.age_seconds) {
         (0, _, None) => "no node has answered".into(),
         (0, _, Some(age)) => format!("no node answers, so this view is {} old", seconds(age)),
+        (_, 0, _) if !report.settled => awaited(report),
         (1, 0, _) => "only one node answers".into(),
-        (nodes, 0, _) if report.settled => format!("{nodes} nodes agree"),
-        (nodes, 0, _) => format!("comparing {nodes} nodes"),
+        (nodes, 0, _) => format!("{nodes} nodes agree"),
         (_, 1, _) => "1 disagreement".into(),
         (_, count, _) => format!("{count} disagreements"),
     };
