@@ -19,6 +19,7 @@ pub(crate) use lab::{
 };
 
 #[derive(Debug, Subcommand)]
+#[allow(clippy::large_enum_variant, reason = "a process has one value of it")]
 pub(crate) enum Simulation {
     /// Run a demo cluster in one process.
     ///
