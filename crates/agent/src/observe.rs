@@ -26,6 +26,14 @@ const ONCE_TIMEOUT: Duration = Duration::from_secs(60);
 /// How often the hosts are resolved again while no node answers.
 const RESOLVE_INTERVAL: Duration = Duration::from_secs(30);
 
+/// Where the results go.
+struct Outputs {
+    format: Format,
+    presenter: Presenter,
+    exchanges: Option<mpsc::Receiver<Exchange>>,
+    metrics: Option<watch::Sender<Report>>,
+}
+
 /// How reports are shown.
 enum Presenter {
     /// Only the last report is printed. Until then a terminal shows what it waits for.
@@ -37,15 +45,7 @@ enum Presenter {
 
 pub(crate) fn run(options: &ObserveOptions, format: Format) -> Result<ExitCode> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let outcome = runtime.block_on(async {
-        let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
-        let stopped = |signal: u8| Ok(if options.once { ExitCode::from(128 + signal) } else { ExitCode::SUCCESS });
-        tokio::select! {
-            _ = interrupt.recv() => stopped(2),
-            _ = terminate.recv() => stopped(15),
-            outcome = connect(options, format) => outcome,
-        }
-    });
+    let outcome = runtime.block_on(connect(options, format));
     // Do not wait for DNS lookups that are still in progress.
     runtime.shutdown_background();
     outcome.or_else(|error| {
@@ -63,45 +63,71 @@ pub(crate) fn run(options: &ObserveOptions, format: Format) -> Result<ExitCode> 
 async fn connect(options: &ObserveOptions, format: Format) -> Result<ExitCode> {
     let (cluster, client) = setup::prepare(options).await?;
     match client {
-        Client::Cassandra(client, exchanges) => observe(client, cluster, exchanges, options, format).await,
-        Client::Serf(client) => observe(client, cluster, None, options, format).await,
+        Client::Cassandra(client, exchanges) => observe(client, || None, cluster, exchanges, options, format).await,
+        Client::Serf(client, mut files) => observe(client, || files.renew(), cluster, None, options, format).await,
     }
 }
 
-async fn observe(
-    source: impl Source,
+/// Observes until a signal arrives, or `--once` has its report. `renew` returns a new client if the credentials have changed.
+async fn observe<S: Source>(
+    source: S,
+    renew: impl FnMut() -> Option<S>,
     cluster: Cluster,
-    mut exchanges: Option<mpsc::Receiver<Exchange>>,
+    exchanges: Option<mpsc::Receiver<Exchange>>,
     options: &ObserveOptions,
     format: Format,
 ) -> Result<ExitCode> {
+    let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+    let stopped = |signal: u8| Ok(if options.once { ExitCode::from(128 + signal) } else { ExitCode::SUCCESS });
     let (published, reports) = watch::channel(Report::default());
     let server = match &options.metrics {
         Some(address) => Some(metrics::serve(address, reports).await?),
         None => None,
     };
-    let mut presenter = Presenter::new(options, format);
+    let outputs =
+        Outputs { format, presenter: Presenter::new(options, format), exchanges, metrics: server.is_some().then_some(published) };
     let mut observation = Observation::start(source, cluster.seeds, cluster.nodes);
+    let outcome = tokio::select! {
+        _ = interrupt.recv() => stopped(2),
+        _ = terminate.recv() => stopped(15),
+        outcome = follow(&mut observation, renew, &cluster.hosts, outputs) => outcome,
+    };
+    observation.stop().await;
+    outcome
+}
+
+async fn follow<S: Source>(
+    observation: &mut Observation<S>,
+    mut renew: impl FnMut() -> Option<S>,
+    hosts: &[String],
+    Outputs { format, mut presenter, mut exchanges, metrics }: Outputs,
+) -> Result<ExitCode> {
     let (start, mut resolved_at) = (Instant::now(), Instant::now());
     loop {
         presenter.show_progress(observation.report());
-        let has_new_answers = observation.next().await?;
+        let has_new_answers = match observation.next().await {
+            Ok(has_new_answers) => has_new_answers,
+            Err(denied) => {
+                observation.set_source(renew().ok_or(denied)?);
+                continue;
+            }
+        };
         while let Some(exchange) = exchanges.as_mut().and_then(|exchanges| exchanges.try_recv().ok()) {
             print_exchange(&exchange, format);
         }
         let report = observation.report();
-        if options.once && (report.settled || start.elapsed() >= ONCE_TIMEOUT) {
+        if matches!(presenter, Presenter::Once(_)) && (report.settled || start.elapsed() >= ONCE_TIMEOUT) {
             drop(presenter);
             return Ok(finish(report, format));
         }
         if has_new_answers {
             presenter.show_answers(report);
         }
-        if server.is_some() {
-            published.send_replace(report.clone());
+        if let Some(metrics) = &metrics {
+            metrics.send_replace(report.clone());
         }
         if !report.is_current() && resolved_at.elapsed() >= RESOLVE_INTERVAL {
-            if let Ok(seeds) = setup::resolve(&cluster.hosts).await {
+            if let Ok(seeds) = setup::resolve(hosts).await {
                 observation.set_seeds(seeds);
             }
             resolved_at = Instant::now();

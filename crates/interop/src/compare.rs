@@ -20,6 +20,8 @@ pub(crate) struct Comparison {
     pub(crate) differences: Vec<Difference>,
     /// The addresses of the members that any node reports as failed, and none as left.
     pub(crate) reported_failed: BTreeSet<SocketAddr>,
+    /// Whether any view has a member whose status is not known yet. That view may come to differ from the others.
+    pub(crate) has_pending: bool,
 }
 
 /// A difference that may still be resolved by gossip.
@@ -42,6 +44,7 @@ pub(crate) fn compare(views: &[(SocketAddr, &View)]) -> Comparison {
         let Some(member) = records.best() else { continue };
         let is_reported = |status| records.known().any(|member| member.status == status);
         comparison.reported_failed.extend(member.address.filter(|_| is_reported(Status::Failed) && !is_reported(Status::Left)));
+        comparison.has_pending |= is_reported(Status::Pending);
         comparison.members.push(NamedMember { name: name.clone(), member });
     }
     let schemas = schemas(&comparison.members);

@@ -7,16 +7,18 @@ use crate::view::View;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 /// The longest time between two reports, so that their ages stay current.
 const MAX_REPORT_INTERVAL: Duration = Duration::from_secs(1);
+/// How long the requests in flight are awaited at the end.
+const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
 type Outcome = (SocketAddr, Result<View, PollError>);
 
-/// The ongoing observation of one cluster. Dropping it closes all connections.
+/// The ongoing observation of one cluster.
 pub struct Observation<S> {
     source: S,
     tracker: Tracker,
@@ -26,13 +28,11 @@ pub struct Observation<S> {
     outcomes: mpsc::Receiver<Outcome>,
 }
 
-/// A task that is aborted on drop.
-struct Task(JoinHandle<()>);
-
-impl Drop for Task {
-    fn drop(&mut self) {
-        self.0.abort();
-    }
+/// The task that asks one node. After this is dropped it still completes its current request: a Serf agent logs an error for an
+/// abandoned one, and a Cassandra node tries to deliver the reply for minutes.
+struct Task {
+    _running: oneshot::Sender<()>,
+    handle: JoinHandle<()>,
 }
 
 impl<S: Source> Observation<S> {
@@ -51,6 +51,26 @@ impl<S: Source> Observation<S> {
     /// Replaces the seeds, whose names may have been resolved again.
     pub fn set_seeds(&mut self, seeds: Vec<SocketAddr>) {
         self.tracker.set_seeds(seeds);
+    }
+
+    /// Continues with another client, such as one with new keys. The report is kept.
+    pub fn set_source(&mut self, source: S) {
+        self.source = source;
+        (self.sender, self.outcomes) = mpsc::channel(MAX_NODES);
+        self.tasks.clear();
+        self.update();
+    }
+
+    /// Stops asking, and briefly waits for the replies that are expected.
+    pub async fn stop(self) {
+        let deadline = Instant::now() + STOP_TIMEOUT;
+        let is_failing = |node| self.tracker.report().nodes.iter().any(|asked| asked.address == node && asked.error.is_some());
+        let handles: Vec<_> =
+            self.tasks.into_iter().filter(|(node, _)| !is_failing(*node)).map(|(_, task)| task.handle).collect();
+        drop(self.outcomes);
+        for handle in handles {
+            _ = timeout_at(deadline, handle).await;
+        }
     }
 
     /// Returns the latest report.
@@ -78,13 +98,22 @@ impl<S: Source> Observation<S> {
         let nodes = self.tracker.nodes();
         self.tasks.retain(|node, _| nodes.contains(node));
         for node in nodes {
-            let spawn = || Task(tokio::spawn(ask(self.source.session(node), node, S::INTERVAL, self.sender.clone())));
-            self.tasks.entry(node).or_insert_with(spawn);
+            self.tasks.entry(node).or_insert_with(|| {
+                let (running, stopped) = oneshot::channel();
+                let task = ask(self.source.session(node), node, S::INTERVAL, self.sender.clone(), stopped);
+                Task { _running: running, handle: tokio::spawn(task) }
+            });
         }
     }
 }
 
-async fn ask(mut session: impl Session, node: SocketAddr, interval: Duration, outcomes: mpsc::Sender<Outcome>) {
+async fn ask(
+    mut session: impl Session,
+    node: SocketAddr,
+    interval: Duration,
+    outcomes: mpsc::Sender<Outcome>,
+    mut stopped: oneshot::Receiver<()>,
+) {
     loop {
         let next = Instant::now() + interval;
         let outcome = session.poll().await;
@@ -92,6 +121,10 @@ async fn ask(mut session: impl Session, node: SocketAddr, interval: Duration, ou
         if outcomes.send((node, outcome)).await.is_err() || is_denied {
             return;
         }
-        sleep_until(next).await;
+        tokio::select! {
+            biased;
+            _ = &mut stopped => return,
+            () = sleep_until(next) => {}
+        }
     }
 }

@@ -4,7 +4,7 @@ use crate::compare::{Difference, compare};
 use crate::report::{Disagreement, Kind, NodeReport, Report};
 use crate::selection::Selection;
 use crate::source::PollError;
-use crate::view::{Status, View};
+use crate::view::View;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -46,6 +46,7 @@ pub struct Tracker {
     reported_failed: BTreeSet<SocketAddr>,
     answered_at: Option<Duration>,
     remaining_failures: usize,
+    has_pending: bool,
     has_new_answers: bool,
     report: Report,
 }
@@ -64,6 +65,7 @@ impl Tracker {
             reported_failed: BTreeSet::new(),
             answered_at: None,
             remaining_failures: nodes * MAX_FAILURES_PER_SLOT,
+            has_pending: false,
             has_new_answers: false,
             report: Report::default(),
         }
@@ -133,8 +135,8 @@ impl Tracker {
         self.report.nodes = self.answers.iter().map(node).collect();
         self.report.age_seconds = age(self.answered_at);
         let awaits_nodes = has_untried_nodes || self.answers.values().any(|answers| answers.latest.is_none());
-        let awaits_views = self.report.is_current()
-            && (self.first_seen.len() > self.report.disagreements.len() || self.report.counts().contains_key(&Status::Pending));
+        let awaits_views =
+            self.report.is_current() && (self.first_seen.len() > self.report.disagreements.len() || self.has_pending);
         self.report.settled = !awaits_views && (!awaits_nodes || self.remaining_failures == 0);
     }
 
@@ -148,7 +150,7 @@ impl Tracker {
         let views: Vec<_> = current.map(|(node, view, _)| (node, view)).collect();
         let comparison = compare(&views);
 
-        self.reported_failed = comparison.reported_failed;
+        (self.reported_failed, self.has_pending) = (comparison.reported_failed, comparison.has_pending);
 
         let mut previous = std::mem::take(&mut self.first_seen);
         self.report.disagreements.clear();

@@ -35,9 +35,9 @@ pub enum Status {
     Alive,
     /// It has missed a probe, and may still refute the suspicion.
     Suspect,
-    /// It has stopped responding.
+    /// It has stopped responding, or is a Cassandra node that was shut down.
     Failed,
-    /// It has announced its shutdown, or was removed.
+    /// It has left the cluster, or was removed.
     Left,
     /// Its heartbeat has not been watched for long enough to tell.
     Pending,

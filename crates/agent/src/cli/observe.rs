@@ -64,7 +64,7 @@ pub(crate) struct CassandraOptions {
     pub(crate) tls_ca: Option<PathBuf>,
 }
 
-#[derive(Args, Debug, Default, PartialEq)]
+#[derive(Args, Clone, Debug, Default, PartialEq)]
 #[command(next_help_heading = "Serf and Consul")]
 pub(crate) struct SerfPoolOptions {
     /// The gossip encryption keys: base64, one per line, or a JSON keyring.

@@ -2,7 +2,7 @@
 
 use super::render;
 use crate::text::sanitize;
-use bruit_interop::{Report, Status, UserEvent};
+use bruit_interop::{Details, Report, Status, UserEvent};
 use std::collections::BTreeMap;
 use std::time::SystemTime;
 
@@ -14,6 +14,7 @@ pub(super) struct ChangeLog {
     has_printed_view: bool,
     errors: Facts,
     members: Facts,
+    generations: Facts,
     disagreements: Facts,
     events: Vec<UserEvent>,
 }
@@ -53,6 +54,13 @@ impl ChangeLog {
         });
         let members = members.collect();
         lines.extend(replace(&mut self.members, members, Some("forgotten")));
+        let generations = report.members.iter().filter_map(|named| match &named.member.details {
+            Details::Cassandra(details) => {
+                Some((format!("member {}", render::remote(&named.name)), format!("generation {}", details.generation)))
+            }
+            Details::Serf(_) => None,
+        });
+        lines.extend(replace(&mut self.generations, generations.collect(), None));
         let disagreements = report.disagreements.iter().map(|found| (render::subject(found), render::values(found)));
         lines.extend(replace(&mut self.disagreements, disagreements.collect(), Some("ended")));
         lines.extend(report.events.iter().filter(|event| !self.events.contains(event)).map(render::event));

@@ -39,7 +39,16 @@ pub(super) fn summary(report: &Report) -> Vec<String> {
         (None, Some(age)) => format!("  {} answered {} ago", node.address, seconds(age)),
         (None, None) => format!("  {} is being asked", node.address),
     };
-    [headline].into_iter().chain(report.nodes.iter().map(node)).collect()
+    [headline].into_iter().chain(report.nodes.iter().map(node)).chain(unasked(report)).collect()
+}
+
+/// Warns if the nodes may agree only because the other side of a partition cannot be asked.
+fn unasked(report: &Report) -> Option<String> {
+    let count =
+        report.members.iter().filter(|named| named.member.status == Status::Failed && named.member.address.is_none()).count();
+    let hint = "to rule out a partition, add their hosts to the target";
+    (count > 0 && report.disagreements.is_empty())
+        .then(|| format!("  failed members not asked, for lack of an address: {count}; {hint}"))
 }
 
 /// Describes what an unsettled report is waiting for.
@@ -47,7 +56,7 @@ pub(super) fn awaited(report: &Report) -> String {
     match report.counts().get(&Status::Pending) {
         Some(count) => format!("waiting for a heartbeat from {count} of {} endpoints", report.members.len()),
         None if report.nodes.iter().any(|node| !node.is_answering()) => "waiting for the nodes to answer".into(),
-        None => "checking whether a difference lasts".into(),
+        None => "checking whether the views differ".into(),
     }
 }
 
@@ -61,7 +70,7 @@ pub(super) fn members<'a>(members: impl Iterator<Item = &'a NamedMember>) -> Vec
         }
     }
     if !endpoints.is_empty() {
-        let header = ["ENDPOINT", "STATUS", "STATE", "DC", "RACK", "RELEASE", "GENERATION", "HEARTBEAT", "LOAD", "PHI"];
+        let header = ["ENDPOINT", "STATUS", "STATE", "DC", "RACK", "RELEASE", "PHI", "LOAD", "HEARTBEAT", "GENERATION"];
         table_lines(header.map(String::from), endpoints.into_iter())
     } else if !agents.is_empty() {
         table_lines(["NAME", "STATUS", "ADDRESS", "INCARNATION", "TAGS"].map(String::from), agents.into_iter())
@@ -78,10 +87,10 @@ fn endpoint_row(named: &NamedMember, details: &CassandraDetails) -> [String; 10]
         cell(details.datacenter.as_ref()),
         cell(details.rack.as_ref()),
         cell(details.release.as_ref()),
-        details.generation.to_string(),
-        details.heartbeat.to_string(),
-        cell(details.load.map(|bytes| indicatif::HumanBytes(bytes as u64))),
         cell(details.phi.map(|phi| format!("{phi:.1}"))),
+        cell(details.load.map(|bytes| indicatif::HumanBytes(bytes as u64))),
+        details.heartbeat.to_string(),
+        details.generation.to_string(),
     ]
 }
 

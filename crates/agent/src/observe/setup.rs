@@ -8,7 +8,7 @@ use bruit_interop::cassandra::{self, Exchange, TlsFiles};
 use bruit_interop::{MAX_NODES, serf};
 use futures_util::future::join_all;
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::sync::mpsc;
 
@@ -26,7 +26,13 @@ pub(super) struct Cluster {
 
 pub(super) enum Client {
     Cassandra(cassandra::Client, Option<mpsc::Receiver<Exchange>>),
-    Serf(serf::Client),
+    Serf(serf::Client, SerfCredentials),
+}
+
+pub(super) struct SerfCredentials {
+    options: SerfPoolOptions,
+    /// The contents of the key file.
+    keys: Option<String>,
 }
 
 /// None of the hosts has an address.
@@ -51,8 +57,9 @@ pub(super) async fn prepare(options: &ObserveOptions) -> Result<(Cluster, Client
             usage_error("--cluster, --advertise, --exchange and the TLS options apply only to Cassandra")
         }
         Target::Serf(hosts) => {
-            let client = serf_client(&options.serf)?;
-            return Ok((cluster(hosts, hosts.len()).await?, Client::Serf(client)));
+            let credentials = SerfCredentials::read(&options.serf)?;
+            let client = credentials.client()?;
+            return Ok((cluster(hosts, hosts.len()).await?, Client::Serf(client, credentials)));
         }
         _ if options.serf != SerfPoolOptions::default() => usage_error("--key-file and --label apply only to Serf and Consul"),
         Target::Cassandra(hosts) => {
@@ -70,11 +77,30 @@ pub(super) async fn prepare(options: &ObserveOptions) -> Result<(Cluster, Client
     Ok((cluster, client))
 }
 
-fn serf_client(options: &SerfPoolOptions) -> Result<serf::Client> {
-    let read = |path: &Path| Ok::<_, anyhow::Error>(serf::Keyring::parse(&files::read_text(path, MAX_FILE)?)?);
-    let keys = options.key_file.as_deref().map(|path| read(path).context(UnusableFile::new("use", path))).transpose()?;
-    let client = serf::Client::new(options.label.as_deref().unwrap_or_default(), keys);
-    Ok(client.unwrap_or_else(|error| usage_error(&error.to_string())))
+impl SerfCredentials {
+    fn read(options: &SerfPoolOptions) -> Result<SerfCredentials> {
+        let read = |path: &PathBuf| match files::read_text(path, MAX_FILE) {
+            // Serf and Consul take the key itself as an argument. It must not appear in the error.
+            Err(_) if serf::Keyring::parse(&path.to_string_lossy()).is_ok() => {
+                usage_error("--key-file takes the path of a file, not a key")
+            }
+            text => text.context(UnusableFile::new("use", path)),
+        };
+        Ok(SerfCredentials { options: options.clone(), keys: options.key_file.as_ref().map(read).transpose()? })
+    }
+
+    fn client(&self) -> Result<serf::Client> {
+        let parse = |(text, path): (&String, &PathBuf)| serf::Keyring::parse(text).context(UnusableFile::new("use", path));
+        let keys = self.keys.as_ref().zip(self.options.key_file.as_ref()).map(parse).transpose()?;
+        let client = serf::Client::new(self.options.label.as_deref().unwrap_or_default(), keys);
+        Ok(client.unwrap_or_else(|error| usage_error(&error.to_string())))
+    }
+
+    /// Reads the key file again, and returns a new client if it has changed, as it does in a key rotation.
+    pub(super) fn renew(&mut self) -> Option<serf::Client> {
+        *self = SerfCredentials::read(&self.options).ok().filter(|new| new.keys != self.keys)?;
+        self.client().ok()
+    }
 }
 
 fn read_yaml(path: &Path, options: &CassandraOptions) -> Result<(cassandra::Config, Vec<String>)> {

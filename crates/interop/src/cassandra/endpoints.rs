@@ -185,7 +185,9 @@ impl Entry {
     fn member(&self, now: Time) -> Member {
         let phi = self.arrivals.phi_exponential(now);
         let status = match self.ring_state() {
-            Some("shutdown" | "LEFT" | "removing" | "removed") => Status::Left,
+            Some("LEFT" | "removing" | "removed") => Status::Left,
+            // A stopped node still owns its tokens, and `nodetool status` shows it as down.
+            Some("shutdown") => Status::Failed,
             _ if phi > PHI_THRESHOLD => Status::Failed,
             _ if self.advanced => Status::Alive,
             _ => Status::Pending,

@@ -202,6 +202,14 @@ fn cassandra_nodes_disagree_on_a_status_only_if_their_heartbeats_differ() {
 }
 
 #[test]
+fn a_report_waits_for_an_endpoint_that_is_pending_in_one_view() {
+    let cluster = |second| view([endpoint(1, Status::Alive, 1, "a"), second]);
+    let split =
+        |node| cluster(if node == 1 { endpoint(2, Status::Pending, 7, "a") } else { endpoint(2, Status::Alive, 40, "a") });
+    assert!(!Run::new(2).run(15, split).settled);
+}
+
+#[test]
 fn schema_versions_are_compared_between_running_endpoints() {
     let cluster = |status| view([endpoint(1, Status::Alive, 1, "a"), endpoint(2, status, 1, "b")]);
     let mut run = Run::new(1);

@@ -167,6 +167,8 @@ fn views_match_nodetool_through_a_partition_and_a_kill() {
 
     network.drop_packets("-s 10.77.0.1 -d 10.77.0.2");
     network.drop_packets("-s 10.77.0.2 -d 10.77.0.1");
+    // A heartbeat that was in flight may still settle the first run.
+    crate::wait::until("a single run finds the partition", || once(&network, &both).status.code() == Some(5));
     let expected =
         [(FIRST, SECOND), (SECOND, FIRST)].map(|(own, other)| json!(["status", own, {"alive": [own], "failed": [other]}]));
     observer.until(|report| {

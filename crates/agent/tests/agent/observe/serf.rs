@@ -3,8 +3,8 @@
 mod peer;
 
 use crate::debian::{have, skipped};
-use crate::machine::{Machine, assert_exit, text};
-use crate::wait::Deadline;
+use crate::machine::{Agent, Machine, assert_exit, text};
+use crate::wait::{self, Deadline};
 use peer::{Peer, consul_program};
 use serde_json::{Value, json};
 use std::fs;
@@ -195,8 +195,29 @@ fn wrong_key_or_label_stops_the_command_after_one_logged_error() {
     }
     let before = encrypted.warnings().len();
     let keyring = key_file(&machine, "keyring", &json!([KEYS[2], KEYS[1], KEYS[0]]).to_string());
+    let misplaced = machine.bruit(&["observe", &format!("serf://{}", encrypted.address), "--key-file", KEYS[0]]);
+    assert!(misplaced.status.code() == Some(2) && !text(&misplaced.stderr).contains(KEYS[0]), "{misplaced:?}");
     observe(&machine, &format!("serf://{}", encrypted.address), &["--key-file", &keyring]);
     assert_eq!(encrypted.warnings().len(), before + 1, "only the first key is tried in vain");
+}
+
+#[test]
+fn a_running_observer_follows_a_key_rotation_through_its_key_file() {
+    if !have_serf() {
+        return;
+    }
+    let machine = Machine::new();
+    let (keyring, log) = (key_file(&machine, "keyring", &json!([KEYS[0]]).to_string()), machine.path("reports"));
+    let peer = Peer::serf(&machine, "a", &["-keyring-file", &keyring]);
+    let mut command = machine.command(&["observe", &format!("serf://{}", peer.address), "--key-file", &keyring, "-o", "json"]);
+    let _observer = Agent::of(command.stdout(fs::File::create(&log).unwrap()).spawn().unwrap());
+    let await_report = |text: &str| wait::until(text, || fs::read_to_string(&log).unwrap().contains(text));
+    await_report("alive");
+    for (step, key) in [("-install", KEYS[1]), ("-use", KEYS[1]), ("-remove", KEYS[0])] {
+        wait::until(step, || peer.try_run(&["keys", step, key]).is_ok());
+    }
+    peer.run(&["tags", "-set", "key=rotated"]);
+    await_report("rotated");
 }
 
 #[test]

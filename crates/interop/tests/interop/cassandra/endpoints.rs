@@ -107,9 +107,9 @@ fn endpoints_and_their_values_are_bounded_across_replies() {
 }
 
 #[test]
-fn shutdown_and_removal_count_as_left() {
+fn shutdown_counts_as_failed_and_removal_as_left() {
     for (value, expected) in [
-        ("shutdown,true", Status::Left),
+        ("shutdown,true", Status::Failed),
         ("LEFT,1,2", Status::Left),
         ("removing,id", Status::Left),
         ("removed,id,2", Status::Left),
@@ -122,8 +122,10 @@ fn shutdown_and_removal_count_as_left() {
     }
     let mut endpoints = with(full(1));
     endpoints.apply(ack(&[delta(i32::MAX, &[])]));
-    assert_eq!(seconds_until_failed(&mut endpoints), None);
-    assert_eq!((status(&endpoints), details(&endpoints.view(), endpoint(1)).state.as_deref()), (Status::Left, Some("shutdown")));
+    assert_eq!(
+        (status(&endpoints), details(&endpoints.view(), endpoint(1)).state.as_deref()),
+        (Status::Failed, Some("shutdown"))
+    );
 }
 
 #[test]
