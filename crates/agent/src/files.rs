@@ -63,7 +63,16 @@ pub(crate) fn probe_secret(path: &Path) -> io::Result<()> {
 
 /// Writes a file of mode 0600 in the directory of `path`. It is removed when it is dropped.
 fn write_temporary(path: &Path, contents: &[u8]) -> io::Result<tempfile::NamedTempFile> {
-    let mut file = tempfile::Builder::new().prefix(".bruit-").tempfile_in(directory_of(path)).map_err(|error| error.kind())?;
+    if path.as_os_str() == "-" {
+        return Err(io::Error::new(io::ErrorKind::InvalidInput, "`-` does not mean standard output here; give a file name"));
+    }
+    let directory = directory_of(path);
+    // The original error names the temporary file.
+    let describe = |error: io::Error| match error.kind() {
+        kind @ io::ErrorKind::NotFound => io::Error::new(kind, format!("the directory {} does not exist", directory.display())),
+        kind => kind.into(),
+    };
+    let mut file = tempfile::Builder::new().prefix(".bruit-").tempfile_in(directory).map_err(describe)?;
     file.as_file_mut().write_all(contents)?;
     file.as_file().sync_all()?;
     Ok(file)

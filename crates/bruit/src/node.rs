@@ -26,7 +26,7 @@ use bruit_proto::{Context, PeerId, Tags, Time};
 use bruit_stacks::Full;
 use bruit_stacks::events::{EventId, Filter};
 use bruit_stacks::history::{self, Operation};
-use bruit_stacks::swim::{Member, SuspicionRecord};
+use bruit_stacks::swim::{Member, Refused, SuspicionRecord};
 use bruit_store::Damage;
 use events::send_rate_limited;
 use extension::{Extension, Extensions};
@@ -215,6 +215,9 @@ impl Node {
     ///
     /// On return, the action is recorded in the history and any ring slots held for the member are released.
     ///
+    /// A node that has restarted or joined since a member left does not list that member. It can still prune it, if the member's
+    /// last entry in the history is a leave. The member's endpoint state is then not removed.
+    ///
     /// # Errors
     /// Returns [`CallError`] and changes nothing if the member is unknown, or this node is leaving or has stopped. After
     /// [`CallError::NotRecorded`] the member is marked as left, but the history entry could not be written.
@@ -229,7 +232,10 @@ impl Node {
         let operation = if prune { Operation::Prune } else { Operation::ForceLeave };
         let (departed, extensions) = (name.clone(), Arc::clone(&self.extensions));
         let remove = move |full: &mut Full, cx: &mut Context<'_, Full>| {
-            full.force_leave(cx, &departed, prune)?;
+            match full.force_leave(cx, &departed, prune) {
+                Err(Refused::Unknown(_)) if prune && operator_log::has_left(full, &departed) => {}
+                result => result?,
+            }
             extensions.iter().try_for_each(|extension| extension.on_force_leave(full, cx, PeerId::named(&departed)))
         };
         self.handle.command(remove).await??;

@@ -2,6 +2,7 @@
 
 use crate::status::{Proposal, Status};
 use bruit_wire::{KeyId, KeyRing};
+use std::collections::BTreeSet;
 
 /// The maximum number of ids of replaced keys that a member remembers: 21 years of monthly rotations, in 2.3 KB. The oldest id
 /// is forgotten first, but never one that the key file lists.
@@ -78,6 +79,19 @@ impl Keys {
     /// Returns the keys that the key file lists although a rotation has retired them.
     pub fn retired_in_file(&self) -> Vec<KeyId> {
         self.file.iter().copied().filter(|id| self.replaced.contains(id) && self.find(*id).is_none()).collect()
+    }
+
+    /// Returns the ids of the keys that the member knows to be retired, oldest first.
+    pub fn retired(&self) -> Vec<KeyId> {
+        self.replaced.iter().copied().filter(|id| self.find(*id).is_none()).collect()
+    }
+
+    /// Records the ids that other members have [retired](Keys::retired), possibly before this one joined. They count as older
+    /// than its own. A key that the member holds is not affected.
+    pub fn learn_retired(&mut self, ids: &[KeyId]) {
+        let mut known: BTreeSet<KeyId> = self.ids().chain(self.replaced.iter().copied()).collect();
+        self.replaced = ids.iter().filter(|id| known.insert(**id)).chain(&self.replaced).copied().collect();
+        self.limit_replaced();
     }
 
     /// Returns a key that came from a rotation. A key from the key file is never given out: it may be the replacement for a
@@ -177,13 +191,17 @@ impl Keys {
         let others: Vec<KeyId> = self.ids().filter(|id| !self.replaced.contains(id)).collect();
         self.replaced.extend(others);
         self.replaced.retain(|id| *id != proposal.key);
+        self.limit_replaced();
+        self.proposal = Some(proposal);
+    }
+
+    fn limit_replaced(&mut self) {
         let mut excess = self.replaced.len().saturating_sub(MAX_REPLACED);
         self.replaced.retain(|id| {
             let is_forgotten = excess > 0 && !self.file.contains(id);
             excess -= usize::from(is_forgotten);
             !is_forgotten
         });
-        self.proposal = Some(proposal);
     }
 
     /// Forgets what refers to keys that are no longer held.

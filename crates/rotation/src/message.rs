@@ -1,6 +1,6 @@
 //! The direct messages of a rotation. A key in them is [wrapped](KeyRing::wrap_key), so no buffer on its way holds its bytes.
 
-use crate::keys::Change;
+use crate::keys::{Change, MAX_REPLACED};
 use crate::status::{Proposal, Status};
 use bruit_proto::{Malformed, Reader, put_bytes};
 use bruit_wire::{KeyId, KeyRing};
@@ -32,6 +32,8 @@ pub enum Request {
         change: Change,
         /// Whether to apply it even if it cannot be stored.
         is_forced: bool,
+        /// The ids that any member has retired, to be stored with the step. The last [`MAX_REPLACED`] are sent.
+        retired: Vec<KeyId>,
     },
 }
 
@@ -42,6 +44,10 @@ pub struct Reply {
     pub status: Status,
     /// The number of members that it knows, without those that have left.
     pub members: u32,
+    /// The Lamport time of the latest leave in its history, or 0.
+    pub last_leave: u64,
+    /// The ids that it knows to be retired. The last [`MAX_REPLACED`] are sent.
+    pub retired: Vec<KeyId>,
     /// Why a change could not be stored.
     pub error: Option<String>,
     /// The key that was fetched.
@@ -69,10 +75,15 @@ impl Message {
                 out.push(FETCH);
                 out.extend(key.0.to_be_bytes());
             }
-            Message::Request(_, Request::Change { change, is_forced }) => put_change(&mut out, change, *is_forced, wrap),
-            Message::Reply(_, Reply { status, members, error, key }) => {
+            Message::Request(_, Request::Change { change, is_forced, retired }) => {
+                put_change(&mut out, change, *is_forced, wrap);
+                put_retired(&mut out, retired);
+            }
+            Message::Reply(_, Reply { status, members, last_leave, retired, error, key }) => {
                 out.push(REPLY);
                 out.extend(members.to_be_bytes());
+                out.extend(last_leave.to_be_bytes());
+                put_retired(&mut out, retired);
                 put_bytes(&mut out, status.to_string().as_bytes());
                 // A character takes at most four bytes.
                 let error: String = error.iter().flat_map(|error| error.chars()).take(MAX_FIELD / 4).collect();
@@ -133,16 +144,28 @@ fn take_change(kind: u8, input: &mut Reader<'_>, ring: &KeyRing) -> Result<Reque
         RETIRE => Change::Retire(proposal),
         _ => return Err(Malformed::UNKNOWN),
     };
-    Ok(Request::Change { change, is_forced: flags & FORCED != 0 })
+    Ok(Request::Change { change, is_forced: flags & FORCED != 0, retired: take_retired(input)? })
 }
 
 fn take_reply(input: &mut Reader<'_>, ring: &KeyRing) -> Result<Reply, Malformed> {
     Ok(Reply {
         members: input.u32()?,
+        last_leave: input.u64()?,
+        retired: take_retired(input)?,
         status: Status::parse(input.text(MAX_FIELD)?).ok_or(Malformed("invalid key status"))?,
         error: Some(input.text(MAX_FIELD)?).filter(|error| !error.is_empty()).map(str::to_owned),
         key: take_key(input, ring)?,
     })
+}
+
+fn put_retired(out: &mut Vec<u8>, ids: &[KeyId]) {
+    let newest = &ids[ids.len().saturating_sub(MAX_REPLACED)..];
+    put_bytes(out, &newest.iter().flat_map(|id| id.0.to_be_bytes()).collect::<Vec<u8>>());
+}
+
+fn take_retired(input: &mut Reader<'_>) -> Result<Vec<KeyId>, Malformed> {
+    let bytes = input.bytes(4 * MAX_REPLACED)?;
+    bytes.chunks(4).map(|id| Reader::new(id).u32().map(KeyId)).collect()
 }
 
 fn take_key(input: &mut Reader<'_>, ring: &KeyRing) -> Result<Option<KeyRing>, Malformed> {

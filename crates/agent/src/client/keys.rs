@@ -151,7 +151,8 @@ fn print_outcome(outcome: &Outcome, options: &RotateOptions) {
         eprintln!("bruit: {}{} {}", if outcome.complete { "warning: " } else { "" }, sanitize(node), sanitize(detail));
     }
     if outcome.complete && !outcome.obstacles.is_empty() {
-        eprintln!("bruit: warning: because of --force, these members may be locked out until their key file has the new key");
+        let until = "until the new key is the first or only one in their key file";
+        eprintln!("bruit: warning: because of --force, these members may be locked out {until}");
     }
 }
 

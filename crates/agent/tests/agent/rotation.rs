@@ -48,8 +48,9 @@ impl Cluster {
         loop {
             let out = self.machine.bruit(&[&["keys", "rotate", "-o", "json"], args].concat());
             let report: Value = serde_json::from_slice(&out.stdout).unwrap_or_default();
-            let is_spurious =
-                |it: &Value| it["node"] != down && ["suspect", "unresponsive"].iter().any(|why| it["reason"] == *why);
+            let is_spurious = |it: &Value| {
+                it["node"] != down && ["suspect", "unresponsive", "unknown-members"].iter().any(|why| it["reason"] == *why)
+            };
             if out.status.success() || !report["obstacles"].as_array().into_iter().flatten().any(is_spurious) {
                 return (out, report);
             }
@@ -189,6 +190,84 @@ fn an_agent_that_was_stopped_gracefully_blocks_the_rotation_until_it_is_pruned()
 
     assert_exit(&cluster.machine.bruit(&["force-leave", "b", "--prune", "--force", "--agent", "a"]), 0);
     assert_eq!(cluster.rotate(&["--agent", "a"])["members"], 1);
+}
+
+#[test]
+fn a_member_that_has_left_blocks_agents_that_do_not_list_it() {
+    let cluster = Cluster::new();
+    let (machine, a, b) = (&cluster.machine, cluster.start("a"), cluster.start("b"));
+    machine.until(&["history", "--agent", "a"], |all| all.as_array().unwrap().iter().any(|entry| entry["node"] == "b"));
+    b.signal("-TERM");
+    b.wait();
+    // On a busy machine, `b` may have given up on recording its leave. This entry is also on disk when the command returns.
+    assert_exit(&machine.bruit(&["force-leave", "b", "--force", "--agent", "a"]), 0);
+    let c = cluster.start("c");
+    cluster.await_members(&["a", "c"], 2);
+    let (stopped, report) = cluster.rotate_despite("b", &["--agent", "c"]);
+    assert_exit(&stopped, 5);
+    assert_eq!(obstacles(&report), ["b left"]);
+    for agent in [c, a] {
+        agent.signal("-TERM");
+        agent.wait();
+    }
+    let _agents = [cluster.start("a"), cluster.start("c")];
+    cluster.await_members(&["a", "c"], 2);
+    assert_exit(&machine.bruit(&["keys", "rotate", "--agent", "c"]), 5);
+    assert_exit(&machine.bruit(&["force-leave", "b", "--prune", "--agent", "c"]), 0);
+    // `a` may have restored `b` from a member list that it saved before the leave.
+    machine.bruit(&["force-leave", "b", "--prune", "--force", "--agent", "a"]);
+    assert_eq!(cluster.rotate(&["--agent", "c"])["members"], 2);
+}
+
+#[test]
+fn a_late_member_learns_the_retired_ids_and_a_dropped_primary_key_is_logged() {
+    let cluster = Cluster::new();
+    let (machine, original) = (&cluster.machine, cluster.machine.path("original.key"));
+    let (_a, out) = (cluster.start("a"), machine.path("new.key"));
+    cluster.await_members(&["a"], 1);
+    cluster.rotate(&["--agent", "a", "--out", &out]);
+    fs::rename(&cluster.key_file, &original).unwrap();
+    fs::rename(&out, &cluster.key_file).unwrap();
+    let b = cluster.start("b");
+    cluster.await_members(&["a", "b"], 2);
+    let new = json!([cluster.rotate(&["--agent", "b"])["key"]]);
+    drop(b);
+
+    fs::rename(&original, &cluster.key_file).unwrap();
+    let b = cluster.start("b");
+    assert_eq!(cluster.keys("b"), new);
+    drop(b);
+
+    fs::rename(machine.key("unrelated.key"), &cluster.key_file).unwrap();
+    let b = cluster.start("b");
+    b.signal("-KILL");
+    assert!(b.wait().1.contains("replaces the stored primary key"));
+}
+
+#[test]
+fn a_forced_key_is_written_as_soon_as_possible_and_health_fails_until_then() {
+    let cluster = Cluster::new();
+    let (machine, _a) = (&cluster.machine, cluster.start("a"));
+    cluster.await_members(&["a"], 1);
+    fs::create_dir(machine.path("a/keyring.new")).unwrap();
+    let report = cluster.rotate(&["--agent", "a", "--force"]);
+    assert!(report["obstacles"][0]["detail"].as_str().unwrap().contains("free disk space"), "{report}");
+    assert_eq!(machine.health(&["--agent", "a"])["checks"]["stored"], false);
+    fs::remove_dir(machine.path("a/keyring.new")).unwrap();
+    wait::until("the keys are stored", || machine.health(&["--agent", "a"])["checks"]["stored"] == true);
+    assert_eq!(cluster.keys_in(&machine.path("a/keyring")), json!([report["key"]]));
+}
+
+#[test]
+fn an_out_file_needs_a_name_and_an_existing_directory() {
+    let machine = Machine::new();
+    for command in [&["keys", "rotate"][..], &["keys", "generate"], &["tokens", "generate", "ci", "--scope", "admin"]] {
+        for (path, cause) in [("-", "give a file name"), ("missing/x", "the directory missing does not exist")] {
+            let out = machine.command(&[command, &["--out", path]].concat()).current_dir(&machine.0).output().unwrap();
+            assert!(out.status.code() == Some(78) && text(&out.stderr).contains(cause), "{command:?}: {out:?}");
+        }
+    }
+    assert!(!machine.0.join("-").exists());
 }
 
 #[test]

@@ -46,6 +46,13 @@ impl PendingJoins {
     }
 }
 
+/// Returns whether the last entry about another node is a leave or a force-leave.
+pub(super) fn has_left(full: &Full, name: &str) -> bool {
+    let last = full.history().log().iter().filter(|entry| &*entry.node == name).max_by_key(|entry| entry.id);
+    name != full.swim().me().record.name()
+        && last.is_some_and(|entry| matches!(entry.what, Operation::Leave | Operation::ForceLeave))
+}
+
 /// Appends an entry, after the pending joins, as soon as the node knows the history.
 async fn append(node: &Node, operation: Operation, subject: &str) -> Result<EntryId, CallError> {
     loop {

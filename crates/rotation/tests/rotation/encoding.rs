@@ -42,9 +42,20 @@ fn status_round_trips_and_ignores_unknown_fields() {
 #[test]
 fn messages_round_trip_and_never_contain_key_bytes() {
     let prune = Change::Prune { proposal: Proposal { epoch: 3, key: id(9) }, keep: vec![id(1), id(2)] };
-    let changes = steps(3, 9).into_iter().chain([prune]).map(|change| Request::Change { change, is_forced: true });
+    let changes = steps(3, 9).into_iter().chain([prune]).map(|change| Request::Change {
+        change,
+        is_forced: true,
+        retired: vec![id(1), id(2)],
+    });
     let requests = changes.chain([Request::Status, Request::Fetch(id(9))]).map(|request| Message::Request(5, request));
-    let reply = Reply { status: full().status(), members: 12, error: Some("disk full".into()), key: Some(key(9)) };
+    let reply = Reply {
+        status: full().status(),
+        members: 12,
+        last_leave: 4,
+        retired: vec![id(3)],
+        error: Some("disk full".into()),
+        key: Some(key(9)),
+    };
     for message in requests.chain([Message::Reply(5, reply)]) {
         let bytes = message.encode(&ring(&[1]), [7; 12]);
         assert_eq!(format!("{:?}", Message::decode(&bytes, &ring(&[2, 1])).unwrap()), format!("{message:?}"));

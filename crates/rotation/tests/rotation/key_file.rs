@@ -73,3 +73,14 @@ fn the_retired_ids_are_bounded_and_always_cover_the_file() {
     assert!(keys.encode().len() < 3000);
     assert_merges(keys, &[(&[OLD, FRESH], &[99 + 2 * MAX_REPLACED as u32, FRESH])]);
 }
+
+#[test]
+fn ids_that_others_have_retired_count_as_retired_within_the_bound() {
+    let mut keys = Keys::new(&ring(&[ROTATED]));
+    steps(2, FRESH).iter().for_each(|step| assert!(keys.apply(step)));
+    keys.learn_retired(&[OLD, OLD, ROTATED, FRESH].map(id));
+    assert_eq!(keys.retired(), [OLD, ROTATED].map(id));
+    assert_merges(keys.clone(), &[(&[OLD], &[FRESH])]);
+    keys.learn_retired(&(100..100 + MAX_REPLACED as u32).map(id).collect::<Vec<_>>());
+    assert!(keys.retired().len() == MAX_REPLACED && keys.retired().ends_with(&[OLD, ROTATED].map(id)));
+}

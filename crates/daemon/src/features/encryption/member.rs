@@ -1,25 +1,32 @@
 //! The agent's keys, and its part in a rotation as a member: it stores a change, applies it, and then reports it.
 
 use super::LOG;
+use super::departures::last_leave;
 use super::messenger::{self, Pending};
-use super::store::{self, Restored, Store};
+use super::store::{self, FILE, Restored, Store};
 use crate::settings::Settings;
 use bruit::{CallError, Encrypt, KeyId, KeyRing, Node, Stopped};
 use bruit_rotation::{Change, Keys, Reply, Request, Status};
 use std::sync::Arc;
-use tokio::sync::Mutex;
+use std::time::Duration;
+use tokio::sync::{Mutex, watch};
 use tokio::task::AbortHandle;
+use tokio::time::sleep;
 use tracing::{info, warn};
 
 /// The key of endpoint state under which an agent that encrypts publishes its [`Status`].
 pub(super) const STATE_KEY: &str = "bruit.keys";
-const NO_DATA_DIR: &str = "it has no data directory";
+pub(super) const NO_DATA_DIR: &str = "it has no data directory";
+/// The pause before a failed write of the keys in use is repeated.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The encryption keys of a running agent.
 pub(crate) struct AgentKeys {
     pub(super) node: Node,
     pub(super) pending: Pending,
     store: Option<Store>,
+    /// Why the keys in use are not in the data directory, if there is one. It can be read while a write holds `state`.
+    write_error: watch::Sender<Option<String>>,
     /// Locked from reading the keys until a change is saved and in effect.
     state: Mutex<State>,
 }
@@ -39,7 +46,13 @@ impl AgentKeys {
     pub(crate) async fn start(node: Node, settings: &Settings, restored: Restored) -> Result<Arc<AgentKeys>, Stopped> {
         let state = State { keys: restored.keys, mode: settings.encrypt_mode(), is_unsaved: restored.is_changed, listener: None };
         let store = settings.data_dir.as_deref().map(Store::open);
-        let keys = Arc::new(AgentKeys { node, pending: Pending::default(), store, state: Mutex::new(state) });
+        let keys = Arc::new(AgentKeys {
+            node,
+            pending: Pending::default(),
+            store,
+            write_error: watch::Sender::new(None),
+            state: Mutex::new(state),
+        });
         keys.on_configured(&mut *keys.state.lock().await).await?;
         Ok(keys)
     }
@@ -67,6 +80,24 @@ impl AgentKeys {
         self.publish(state).await
     }
 
+    /// Returns why the keys in use could not be written to the data directory.
+    pub(crate) fn write_error(&self) -> Option<String> {
+        self.write_error.borrow().as_ref().map(|why| format!("{FILE}: {why}"))
+    }
+
+    /// Repeats a failed write of the keys in use until it succeeds, because a restart would revive the stored ones.
+    pub(super) async fn retry_failed_writes(self: Arc<Self>) {
+        let mut error = self.write_error.subscribe();
+        while error.wait_for(Option::is_some).await.is_ok() {
+            sleep(RETRY_INTERVAL).await;
+            let mut state = self.state.lock().await;
+            self.save_if_unsaved(&mut state).await;
+            if self.publish(&state).await.is_err() {
+                return;
+            }
+        }
+    }
+
     /// Returns the keys in use, if encryption is required.
     pub(super) async fn ring(&self) -> Option<KeyRing> {
         self.state.lock().await.required_keys().map(Keys::ring)
@@ -87,12 +118,14 @@ impl AgentKeys {
         match request {
             Request::Status => self.save_if_unsaved(&mut state).await,
             Request::Fetch(id) => key = keys.export(id),
-            Request::Change { change, is_forced } if keys.apply(&change) => {
+            Request::Change { change, is_forced, retired } if keys.apply(&change) => {
+                keys.learn_retired(&retired);
                 error = self.save(&keys).await.err();
                 if error.is_none() || is_forced {
                     self.node.set_encryption(Encrypt::Require, Some(keys.ring())).await.ok()?;
                     info!(target: LOG, keys = ?keys.ring(), stored = error.is_none(), "{}", describe(&change));
-                    (state.keys, state.is_unsaved) = (Some(keys), error.is_some());
+                    state.keys = Some(keys);
+                    self.record_write(&mut state, error.clone());
                 }
             }
             Request::Change { .. } => {}
@@ -100,27 +133,41 @@ impl AgentKeys {
         self.publish(&state).await.ok()?;
         let count = |full: &bruit::Full| full.swim().members().filter(|member| member.status != bruit::Status::Left).count();
         let members = self.node.handle().inspect(count).await.ok()? as u32;
-        let error = error.or_else(|| self.storage_problem(&state));
-        Some(Reply { status: self.status(&state)?, members, error, key })
+        let error = error.or_else(|| self.storage_problem());
+        let (last_leave, retired) = (last_leave(&self.node.history().await.ok()?), state.required_keys()?.retired());
+        Some(Reply { status: self.status(&state)?, members, last_leave, retired, error, key })
     }
 
     async fn save(&self, keys: &Keys) -> Result<(), String> {
         let store = self.store.as_ref().ok_or(NO_DATA_DIR)?;
-        store.save(keys).await.map_err(|error| error.to_string())
+        let saved = store.save(keys).await.map_err(|error| error.to_string());
+        match (&saved, self.write_error().is_some()) {
+            (Err(error), false) => warn!(target: LOG, file = FILE, %error, "cannot save the keys in the data directory"),
+            (Ok(()), true) => info!(target: LOG, file = FILE, "saved the keys in the data directory"),
+            _ => {}
+        }
+        saved
     }
 
     async fn save_if_unsaved(&self, state: &mut State) {
         if let Some(keys) = state.keys.as_ref().filter(|_| state.is_unsaved) {
-            state.is_unsaved = self.save(keys).await.is_err();
+            let error = self.save(keys).await.err();
+            self.record_write(state, error);
         }
     }
 
+    /// Records the result of writing the keys in use.
+    fn record_write(&self, state: &mut State, error: Option<String>) {
+        state.is_unsaved = error.is_some();
+        self.write_error.send_replace(error.filter(|_| self.store.is_some()));
+    }
+
     /// Returns why a restart could lose a change of the keys.
-    fn storage_problem(&self, state: &State) -> Option<String> {
+    fn storage_problem(&self) -> Option<String> {
         if self.store.is_none() {
             return Some(NO_DATA_DIR.into());
         }
-        self.node.handle().storage().failing.or_else(|| state.is_unsaved.then(|| "its last write of the keys failed".into()))
+        self.node.handle().storage().failing.or_else(|| self.write_error())
     }
 
     fn status(&self, state: &State) -> Option<Status> {

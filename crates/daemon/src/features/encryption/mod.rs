@@ -1,5 +1,6 @@
 //! Encryption of the gossip traffic: the key ring, the mode, and key rotation. `bruit_rotation` makes a rotation's decisions.
 
+mod departures;
 mod member;
 mod messenger;
 mod rotate;
@@ -11,6 +12,7 @@ use super::Feature;
 use crate::agent::Agent;
 use crate::settings::Settings;
 use bruit::{Builder, CallError};
+use std::sync::Arc;
 
 pub(crate) use member::AgentKeys;
 pub(crate) use store::Restored;
@@ -21,6 +23,7 @@ pub(super) const FEATURE: Feature = Feature {
     routes: routes::routes,
     full_membership_paths: &[("/v1/keys/members", "listing the members' keys"), ("/v1/keys/rotation", "key rotation")],
     configure: |node, settings, _| configure(node, settings),
+    spawn: |agent| _ = tokio::spawn(Arc::clone(&agent.keys).retry_failed_writes()),
     reload: |agent, new, changed| Box::pin(reload(agent, new, changed)),
     ..Feature::EMPTY
 };

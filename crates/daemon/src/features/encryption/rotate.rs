@@ -61,7 +61,8 @@ async fn execute(agent: &Agent, step: Step, survey: &mut Survey, is_forced: bool
     if phase == Phase::Retire && survey.statuses.iter().all(|status| status.proposal.is_some()) {
         sleep(RETIRE_DELAY).await;
     }
-    let replies = ask_all(&agent.keys, &ids(survey, &members), &Request::Change { change, is_forced }).await;
+    let retired = if phase == Phase::Retire { survey.retired.clone() } else { Vec::new() };
+    let replies = ask_all(&agent.keys, &ids(survey, &members), &Request::Change { change, is_forced, retired }).await;
     for (index, reply) in members.iter().zip(&replies) {
         let name = survey.members[*index].record.name();
         if reply.as_ref().is_some_and(|reply| reply.error.is_some()) && survey.obstacles.iter().all(|known| known.node != name) {

@@ -13,7 +13,7 @@ use tokio::sync::Mutex;
 use tracing::warn;
 use zeroize::Zeroizing;
 
-const FILE: &str = "keyring";
+pub(super) const FILE: &str = "keyring";
 
 /// The keys that an agent starts with.
 pub(crate) struct Restored {
@@ -61,8 +61,12 @@ fn read(dir: &Path) -> Result<Option<Keys>, String> {
 pub(super) fn merge(keys: &mut Option<Keys>, file: Option<&KeyRing>) -> bool {
     let Some(file) = file else { return false };
     let keys = keys.get_or_insert_with(|| Keys::new(file));
+    let primary = keys.status().primary();
     let is_changed = keys.merge_file(file);
     let (retired, used) = (keys.retired_in_file(), keys.status().keys);
+    if keys.has_rotated() && !used.contains(&primary) {
+        warn!(target: LOG, dropped = %primary, ?used, "the key file has changed and replaces the stored primary key");
+    }
     if !retired.is_empty() {
         warn!(target: LOG, ?retired, ?used, "the key file lists a retired key; update it. The stored keys apply");
     }
@@ -91,7 +95,6 @@ impl Store {
                 .await
                 .map_err(io::Error::other)?
         };
-        let saved = data_file::with_timeout(write).await;
-        saved.inspect_err(|error| warn!(target: LOG, file = FILE, %error, "cannot save the keys in the data directory"))
+        data_file::with_timeout(write).await
     }
 }

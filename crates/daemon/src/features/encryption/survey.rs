@@ -3,15 +3,16 @@
 //! The status that a member publishes in endpoint state only shows that it can take part. It is no confirmation: it may be that
 //! of a process that has since crashed, or been replaced by one without its data. So every member is asked again.
 
-use super::member::STATE_KEY;
+use super::departures::{last_leave, recently_left};
+use super::member::{NO_DATA_DIR, STATE_KEY};
 use super::messenger::ask_all;
 use crate::agent::Agent;
 use crate::health::{Freshness, Health};
-use bruit::{Member, Node, PeerId, Status as Liveness, Stopped};
+use bruit::{KeyId, Member, Node, PeerId, Status as Liveness, Stopped};
 use bruit_api::encryption::{Obstacle, ObstacleReason as Reason};
 use bruit_rotation::{Reply, Request, Status};
-use std::collections::BTreeMap;
-use std::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, SystemTime};
 use tokio::time::{Instant, sleep};
 
 /// How long an obstacle that usually passes is waited for: two rounds of gossip, in which a join or a refutation spreads.
@@ -25,6 +26,8 @@ pub(super) struct Survey {
     pub(super) members: Vec<Member>,
     /// The status of each of them.
     pub(super) statuses: Vec<Status>,
+    /// The key ids that any of them has retired.
+    pub(super) retired: Vec<KeyId>,
     pub(super) obstacles: Vec<Obstacle>,
 }
 
@@ -66,7 +69,12 @@ pub(super) async fn survey(agent: &Agent) -> Result<Survey, Stopped> {
 async fn assess(agent: &Agent, replies: &mut BTreeMap<PeerId, Reply>) -> Result<Survey, Stopped> {
     let members = published(&agent.node).await?;
     let known = members.iter().filter(|(member, _)| member.status != Liveness::Left).count();
-    let mut survey = Survey::default();
+    let history = agent.node.history().await?;
+    let own_last_leave = last_leave(&history);
+    let listed: BTreeSet<PeerId> = members.iter().map(|(member, _)| member.id()).collect();
+    let unlisted = recently_left(&history, SystemTime::now()).into_iter().filter(|name| !listed.contains(&PeerId::named(name)));
+    let mut survey = Survey { obstacles: unlisted.map(|name| obstacle(name, Reason::Left, None)).collect(), ..Survey::default() };
+    let mut retired = BTreeSet::new();
     for (member, status) in members {
         let (name, reply) = (member.record.name(), replies.get(&member.id()).filter(|_| member.status.is_live()).cloned());
         let reason = match (member.status, status, &reply) {
@@ -78,7 +86,7 @@ async fn assess(agent: &Agent, replies: &mut BTreeMap<PeerId, Reply>) -> Result<
             (_, Some(status), _) if status.is_permissive => Some(Reason::Permissive),
             (_, _, None) => Some(Reason::Unresponsive),
             (_, _, Some(reply)) if reply.error.is_some() => Some(Reason::NotStored),
-            (_, _, Some(reply)) if reply.members as usize > known => {
+            (_, _, Some(reply)) if reply.members as usize > known || reply.last_leave > own_last_leave => {
                 replies.remove(&member.id());
                 Some(Reason::UnknownMembers)
             }
@@ -86,6 +94,7 @@ async fn assess(agent: &Agent, replies: &mut BTreeMap<PeerId, Reply>) -> Result<
         };
         survey.obstacles.extend(reason.map(|reason| obstacle(name, reason, reply.as_ref())));
         if let Some(reply) = reply {
+            survey.retired.extend(reply.retired.into_iter().filter(|id| retired.insert(*id)));
             survey.statuses.push(reply.status);
             survey.members.push(member);
         }
@@ -99,19 +108,25 @@ async fn assess(agent: &Agent, replies: &mut BTreeMap<PeerId, Reply>) -> Result<
 
 /// Describes an obstacle and its remedy.
 pub(super) fn obstacle(node: &str, reason: Reason, reply: Option<&Reply>) -> Obstacle {
+    const DOWN: &str = "start it; if it runs but lacks the new key, put that first in its key file and reload it; if it will not \
+                        return, remove it with `bruit force-leave --prune`";
     let detail = match reason {
-        Reason::Dead => "is down: start it, or remove it with `bruit force-leave --prune`".into(),
-        Reason::Suspect => "is suspected to be down: start it, or remove it with `bruit force-leave --prune`".into(),
+        Reason::Dead => format!("is down or locked out: {DOWN}"),
+        Reason::Suspect => format!("is suspected to be down or locked out: {DOWN}"),
         Reason::Left => "has left: start it, or if it will not return, remove it with `bruit force-leave --prune`".into(),
         Reason::Unsupported => "is too old, is a library node, or does not encrypt: upgrade it, or rotate by key files".into(),
         Reason::Permissive => "accepts plaintext: set `encrypt = \"require\"` on it".into(),
         Reason::NotStored => {
             let why = reply.and_then(|reply| reply.error.as_deref()).unwrap_or_default();
-            format!("is unable to persist the key ({why}): give it a writable `data_dir`")
+            let remedy =
+                if why == NO_DATA_DIR { "give it a `data_dir`" } else { "free disk space, or make its `data_dir` writable" };
+            format!("is unable to persist the key ({why}): {remedy}")
         }
         Reason::UnknownMembers => "knows members that this agent does not: run the command there".into(),
         Reason::Unresponsive | Reason::Other(_) => {
-            "does not answer: check that it runs and accepts TCP; if it has just joined, add the new key to its key file".into()
+            "does not answer: check that it runs and accepts TCP; if it has just joined with the old key, add the new key to \
+             its key file; if it has only the new key, run the command on another member"
+                .into()
         }
     };
     Obstacle { node: node.into(), reason, detail }

@@ -8,7 +8,7 @@ use axum::http::StatusCode;
 use axum::routing;
 use axum::{Extension, Json};
 use bruit::proto::Time;
-use bruit::{CallError, Node, Status};
+use bruit::{CallError, Node, PeerId, Status};
 use bruit_api::membership::{
     ForceLeave, ForcedLeave, Join, Joined, Leave, Left, Member, MemberQuery, MemberStatus, MembersQuery, Rtt,
 };
@@ -139,6 +139,12 @@ async fn force_leave(
             "run `bruit leave` on its machine for a graceful leave, or use --force (\"force\": true) to mark it as left anyway";
         return Err(Problem::new(StatusCode::CONFLICT, "answers", format!("{name} is alive and responds to pings: {remedy}")));
     }
+    let is_listed = agent.node.member(&name).await?.is_some();
     agent.node.on_behalf_of(caller.identity()).force_leave(&name, prune).await?;
+    if prune && !is_listed {
+        // The node removes the endpoint state only of a member that it lists.
+        let member = PeerId::named(&name);
+        agent.node.handle().command(move |full, cx| full.in_also(cx, |state, cx| state.prune(cx, member))).await?;
+    }
     Ok(Json(ForcedLeave { name, pruned: prune }))
 }

@@ -27,7 +27,7 @@ fn spawn(agent: &Arc<Agent>) {
 }
 
 async fn check(health: &mut Health, agent: &Agent) -> Result<(), Stopped> {
-    let failure = agent.node.handle().storage().failing;
+    let failure = agent.node.handle().storage().failing.or_else(|| agent.keys.write_error());
     health.report("stored", failure.as_ref().map(|why| format!("the data directory cannot be written: {why}")));
     health.disk = failure;
     Ok(())
