@@ -101,6 +101,12 @@ pub(crate) enum Format {
 pub(crate) fn parse() -> Cli {
     let matches = allow_negative_values(help::grouped(Cli::command())).try_get_matches().unwrap_or_else(|error| {
         if error.use_stderr() {
+            let message = error.to_string();
+            let redacted = bruit_daemon::settings::redact(&message);
+            if redacted != message {
+                eprintln!("{}", redacted.trim_end());
+                std::process::exit(error.exit_code());
+            }
             error.exit();
         }
         // This is the help or the version. `exit` would ignore a failure to print it.

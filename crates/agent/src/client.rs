@@ -39,7 +39,7 @@ use bruit_api::service::Instances;
 use bruit_api::state::NewValue;
 use bruit_api::tags::TagPatch;
 use bruit_daemon::BAD_CONFIG;
-use bruit_daemon::settings::listing;
+use bruit_daemon::settings::{listing, redact};
 use http::{Reply, Socket, decode};
 use serde::Serialize;
 use serde_json::Value;
@@ -98,6 +98,10 @@ pub(crate) fn run(command: &Client, agent: Option<String>, format: Output) -> Re
             Client::State(StateCommand::Rm { keys }) if keys.len() > 1 => remove(agent, keys, format).await,
             Client::State(StateCommand::Set { .. } | StateCommand::Rm { .. }) => {
                 print_reply(command, kv::write_state(agent, &request).await?, format)
+            }
+            Client::Tags { set, delete } if set.is_empty() && delete.is_empty() => {
+                let info = socket.request(&request).await?.into_body()?;
+                print_reply(command, Reply { status: 200, value: info["tags"].clone() }, format)
             }
             Client::Members { name, filter, rtt, .. } => {
                 let reply = socket.request(&request).await?;
@@ -160,6 +164,7 @@ fn with_agent(agent: Option<String>, command: impl AsyncFnOnce(Option<&str>) -> 
 }
 
 fn report_failure(Failure { code, text, .. }: Failure) -> ExitCode {
+    let text = redact(&text);
     match code {
         // Each line of a configuration error already names its source.
         BAD_CONFIG => eprintln!("{text}"),
@@ -217,6 +222,8 @@ fn request(command: &Client) -> Result<Result<Request, Failure>> {
         Client::ForceLeave { name, prune, force } => {
             Request::with_body("POST", "/v1/force-leave", &ForceLeave { name: name.clone(), prune: *prune, force: *force })
         }
+        // Unlike `/v1/tags`, this route needs only the scope `read`.
+        Client::Tags { set, delete } if set.is_empty() && delete.is_empty() => get("/v1/info"),
         Client::Tags { set, delete } => {
             let mut patch = TagPatch::new();
             for text in set {

@@ -10,7 +10,7 @@ use serde_json::json;
 use std::process::ExitCode;
 
 pub(crate) fn validate(options: &AgentOptions, agent: Option<&str>, format: Format) -> Result<ExitCode> {
-    if let Some(agent) = agent.filter(|_| *options == AgentOptions::default()) {
+    if let Some(agent) = agent.filter(|_| *options == AgentOptions::default()).map(settings::redact) {
         eprintln!("warning: this checks the settings of this shell, not those of agent {agent}: pass its file with -c");
     }
     match settings::load(options, None) {
@@ -45,6 +45,9 @@ fn report_errors(faults: &Faults, format: Format) -> ExitCode {
 }
 
 pub(crate) fn show(options: &AgentOptions, origin: bool, format: Format) -> Result<ExitCode> {
+    if *options == AgentOptions::default() && std::env::var_os("BRUIT_AGENT").is_some_and(|agent| !agent.is_empty()) {
+        eprintln!("warning: these are the settings of this shell; for those of the agent, add --agent \"$BRUIT_AGENT\"");
+    }
     let loaded = match settings::load(options, None) {
         Ok(loaded) => loaded,
         Err(faults) => return Ok(report_errors(&faults, format)),

@@ -6,18 +6,15 @@ use crate::output;
 use anyhow::{Context, Result, ensure};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use bruit_daemon::settings::listing;
+use bruit_daemon::settings::{TOKEN_PREFIX, listing};
 use bruit_http::{Token, TokenHash};
 use serde_json::json;
 use std::process::ExitCode;
 
-/// Lets people and secret scanners recognise a token.
-pub(crate) const PREFIX: &str = "bruit_";
-
 pub(crate) fn run(Tokens::Generate { name, scopes, out }: Tokens, format: Format) -> Result<ExitCode> {
     let mut entropy = [0; 32];
     getrandom::fill(&mut entropy).context("cannot get entropy from the operating system")?;
-    let secret = format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(entropy));
+    let secret = format!("{TOKEN_PREFIX}{}", URL_SAFE_NO_PAD.encode(entropy));
     let out = out.unwrap_or_else(|| format!("{name}.token").into());
     let exists = out.symlink_metadata().is_ok();
     ensure!(!exists, "{} exists, and a token file is never overwritten: remove it, or choose another name", out.display());

@@ -13,6 +13,7 @@ pub mod listing;
 mod manual;
 pub(crate) mod read;
 pub(crate) mod schema;
+mod secrets;
 mod setting;
 mod startable;
 mod table;
@@ -26,6 +27,7 @@ pub(crate) use fault::{Fault, Invalid, Location, invalid, nearest};
 pub use flags::AgentOptions;
 pub(crate) use guard::{Running, is_loopback};
 pub(crate) use read::log_filter;
+pub use secrets::{TOKEN_PREFIX, redact};
 pub(crate) use setting::{Setting, Shape};
 pub(crate) use table::{ENCRYPT_MODES, MEMBERSHIPS, PROFILES, SETTINGS, word};
 pub use text::read_text;
@@ -258,6 +260,7 @@ fn load_with(options: &AgentOptions, running: Option<&Running>, variables: Vec<(
             faults.add(fault);
         }
     }
+    let warnings = warnings.into_iter().map(Fault::redacted).collect();
     if faults.is_empty() { Ok(Loaded { settings, values, tags, schemas, warnings }) } else { Err(faults) }
 }
 

@@ -23,5 +23,5 @@ pub use files::Files;
 pub use problem::{JsonResult, NOT_SAFE, Problem, STARTING, abridge};
 pub use router::{MAX_BODY, Routes, guarded, router};
 pub use server::{Listener, SHUTDOWN_GRACE_PERIOD, Server};
-pub use tls::{BadCertificate, Certificate, crypto_provider, pem_certificates, validity};
+pub use tls::{BadCertificate, Certificate, Intermediate, crypto_provider, pem_certificates, validity};
 pub use token::{Token, TokenHash};

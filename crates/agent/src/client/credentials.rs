@@ -3,7 +3,7 @@
 use super::Failure;
 use crate::cli::CredentialOptions;
 use bruit_daemon::BAD_CONFIG;
-use bruit_daemon::settings::read_text;
+use bruit_daemon::settings::{TOKEN_PREFIX, read_text};
 use hyper::header::HeaderValue;
 use rustls::pki_types::CertificateDer;
 use std::ffi::OsString;
@@ -51,12 +51,25 @@ pub(super) fn environment() -> impl Iterator<Item = (&'static str, PathBuf)> {
     all.into_iter().filter_map(|(name, path)| Some((name, std::path::absolute(path?).ok()?)))
 }
 
-/// Returns the certificates of the CA file, which is read once.
+/// Returns the certificates of the CA file. Like the token file, it is read for each connection unless it is a pipe.
 pub(super) fn trusted_certificates() -> Result<Vec<CertificateDer<'static>>, Failure> {
-    static READ: OnceLock<Result<Vec<CertificateDer<'static>>, String>> = OnceLock::new();
+    static LAST: Mutex<Vec<CertificateDer<'static>>> = Mutex::new(Vec::new());
     let Some(path) = ca_file() else { return Ok(Vec::new()) };
-    let read = || bruit_http::pem_certificates(&read_text(&path).map_err(|error| error.to_string())?);
-    READ.get_or_init(read).clone().map_err(|why| unusable(&format!("the CA file {}", path.display()), &why))
+    let mut last = LAST.lock().unwrap_or_else(PoisonError::into_inner);
+    if last.is_empty() || path.is_file() {
+        match read_text(&path).map_err(|error| error.to_string()).and_then(|text| bruit_http::pem_certificates(&text)) {
+            Ok(certificates) => *last = certificates,
+            Err(why) if last.is_empty() => return Err(unusable(&format!("the CA file {}", path.display()), &why)),
+            // The file is probably being replaced.
+            Err(_) => {}
+        }
+    }
+    Ok(last.clone())
+}
+
+/// Returns whether the token file now holds another token than the one that a connection has `sent`.
+pub(super) fn is_replaced(sent: Option<&HeaderValue>) -> bool {
+    sent.is_some() && authorization().is_ok_and(|current| current.as_ref() != sent)
 }
 
 /// Returns the `Authorization` header, if there is a token. A regular file is read for each connection, so that a long-running
@@ -84,7 +97,7 @@ pub(super) fn authorization() -> Result<Option<HeaderValue>, Failure> {
 }
 
 fn looks_like_token(text: &str) -> bool {
-    text.starts_with(crate::tokens::PREFIX) && text.len() > 40 && !text.contains(['.', '/'])
+    text.starts_with(TOKEN_PREFIX) && text.len() > 40 && !text.contains(['.', '/'])
 }
 
 fn header(text: &str) -> Result<HeaderValue, String> {

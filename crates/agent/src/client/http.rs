@@ -1,6 +1,6 @@
 //! A minimal HTTP client.
 
-use super::{Failure, HEALTH_PATH, Request};
+use super::{Failure, HEALTH_PATH, Request, credentials};
 use crate::client::AGENT_STOPPED;
 use crate::exit;
 use bruit_api::access::STREAM_DENIED;
@@ -116,9 +116,11 @@ impl Socket {
         if !status.is_success() {
             let body = Limited::new(response.into_body(), MAX_EVENT_BYTES).collect().await.map(|body| body.to_bytes());
             let value = body.ok().and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or(Value::Null);
-            return Err(super::error_response(&Reply { status: status.as_u16(), value }));
+            let reply = connection.unless_token_replaced(Reply { status: status.as_u16(), value })?;
+            return Err(super::error_response(&reply));
         }
-        Ok(EventStream { endpoint, body: response.into_body(), buffer: Vec::new(), scanned: 0, last_id: None })
+        let authorization = connection.authorization;
+        Ok(EventStream { endpoint, authorization, body: response.into_body(), buffer: Vec::new(), scanned: 0, last_id: None })
     }
 
     /// Returns a connection for requests that do no harm if a stalled agent applies them late.
@@ -155,15 +157,29 @@ impl Connection {
             let body = Limited::new(response.into_body(), MAX_RESPONSE_BYTES).collect().await;
             let bytes = body.map_err(|e| broken(&endpoint, &e))?.to_bytes();
             let value = serde_json::from_slice(&bytes).map_err(|e| broken(&endpoint, &e))?;
-            Ok(Reply { status, value })
+            self.unless_token_replaced(Reply { status, value })
         };
         let limit = if request.path == HEALTH_PATH { LIVENESS_TIMEOUT } else { REQUEST_TIMEOUT };
         with_timeout(limit, &endpoint, "the request may or may not have been applied", exchange).await
     }
 
+    /// Turns the refusal of a token that its file no longer holds into a failure that retry loops outlast.
+    fn unless_token_replaced(&self, reply: Reply) -> Result<Reply, Failure> {
+        if [401, 403].contains(&reply.status) && credentials::is_replaced(self.authorization.as_ref()) {
+            return Err(Failure { is_permanent: false, ..super::error_response(&reply) });
+        }
+        Ok(reply)
+    }
+
     /// Waits for a response to `/livez`, which shows that the node's task is running. The status is ignored.
     async fn check_liveness(&mut self) -> Result<(), Failure> {
         let response = self.send(&Request::get("/livez"), None).await?;
+        let is_plain_tcp = self.endpoint == self.host;
+        if is_plain_tcp && response.headers().get(header::CONNECTION).is_some_and(|value| value == "close") {
+            let why = "the connection was closed before the request was sent; if this is the agent's --metrics address, which \
+                       serves no commands, use its --http address";
+            return Err(broken(&self.endpoint, &why));
+        }
         Limited::new(response.into_body(), MAX_EVENT_BYTES).collect().await.map(drop).map_err(|e| broken(&self.endpoint, &e))
     }
 
@@ -206,6 +222,8 @@ fn broken(endpoint: &str, error: &dyn std::fmt::Display) -> Failure {
 /// A stream of server-sent events.
 pub(super) struct EventStream {
     endpoint: String,
+    /// The header with which the stream was opened.
+    authorization: Option<HeaderValue>,
     body: Incoming,
     buffer: Vec<u8>,
     /// The length of the prefix of `buffer` that is known to contain no event terminator.
@@ -234,7 +252,8 @@ impl EventStream {
                 self.scanned = 0;
                 if let Some(reason) = field(&event, STREAM_DENIED) {
                     let text = format!("the agent has ended the stream: {}", super::print::sanitize(reason));
-                    return Err(Failure::permanent(exit::DENIED, text));
+                    let is_permanent = !credentials::is_replaced(self.authorization.as_ref());
+                    return Err(Failure { code: exit::DENIED, text, is_permanent });
                 }
                 if let Some(id) = field(&event, "id:") {
                     self.last_id = Some(id.to_owned());

@@ -29,17 +29,23 @@ pub(super) async fn run(
         // The agent closes a connection whose reader stalls. The next one resumes there, and reports a gap as `lagged`.
         let broken = match print_events(&mut events, format, kinds, &mut cursor).await {
             Err(failure) if failure.code == exit::UNREACHABLE => failure,
+            // The token was revoked, but its file holds another one.
+            Err(failure) if failure.code == exit::DENIED && !failure.is_permanent => {
+                events = resume(&endpoint, cursor.after.as_deref()).await?;
+                continue;
+            }
             outcome => return outcome,
         };
         let Some(id) = events.last_id.take().filter(|id| Some(id) != resumed_after.as_ref()) else { return Err(broken) };
-        let resumed = resume(&endpoint, &id).await.map_err(|failure| if failure.is_permanent { failure } else { broken })?;
+        let resumed =
+            resume(&endpoint, Some(&id)).await.map_err(|failure| if failure.is_permanent { failure } else { broken })?;
         (events, resumed_after) = (resumed, Some(id));
     }
 }
 
 /// Reopens the event stream after an id.
-async fn resume(endpoint: &str, id: &str) -> Result<EventStream, Failure> {
-    find::agent(Some(endpoint)).await?.stream("/v1/stream", Some(id)).await
+async fn resume(endpoint: &str, id: Option<&str>) -> Result<EventStream, Failure> {
+    find::agent(Some(endpoint)).await?.stream("/v1/stream", id).await
 }
 
 /// The cursor is saved after each line, so that a line that could not be written is printed by the next run.

@@ -9,8 +9,8 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 use std::io;
-use std::sync::{Arc, OnceLock};
-use std::time::UNIX_EPOCH;
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::time::{Duration, UNIX_EPOCH};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
@@ -24,36 +24,60 @@ pub(super) async fn connect(address: &str, stream: TcpStream) -> Result<TlsStrea
     connector()?.connect(name, stream).await.map_err(|error| handshake_failure(address, &error))
 }
 
-fn connector() -> Result<&'static TlsConnector, Failure> {
-    static CONNECTOR: OnceLock<TlsConnector> = OnceLock::new();
-    if let Some(connector) = CONNECTOR.get() {
-        return Ok(connector);
-    }
+/// Returns a connector for the current CA file. It is reused while the file is unchanged, because it holds the system's roots.
+fn connector() -> Result<TlsConnector, Failure> {
+    static LAST: Mutex<Option<(Vec<CertificateDer<'static>>, TlsConnector)>> = Mutex::new(None);
+    let trusted = credentials::trusted_certificates()?;
+    let mut last = LAST.lock().unwrap_or_else(PoisonError::into_inner);
+    last.take_if(|(certificates, _)| *certificates != trusted);
+    Ok(last.get_or_insert_with(|| (trusted.clone(), new_connector(trusted))).1.clone())
+}
+
+fn new_connector(trusted: Vec<CertificateDer<'static>>) -> TlsConnector {
     let provider = bruit_http::crypto_provider();
-    let (trusted, algorithms) = (credentials::trusted_certificates()?, provider.signature_verification_algorithms);
+    let algorithms = provider.signature_verification_algorithms;
     let verifier = Verifier { trusted, roots: OnceLock::new(), algorithms };
     let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     let builder = builder.expect("the provider supports the default versions");
     let config = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier)).with_no_client_auth();
-    Ok(CONNECTOR.get_or_init(|| TlsConnector::from(Arc::new(config))))
+    TlsConnector::from(Arc::new(config))
 }
 
 fn handshake_failure(address: &str, error: &io::Error) -> Failure {
     match error.get_ref().and_then(|error| error.downcast_ref()) {
         Some(Error::InvalidCertificate(why)) => {
-            let why = match why {
-                // `Other` is what a self-signed certificate causes if it is marked as a CA.
-                CertificateError::UnknownIssuer | CertificateError::BadSignature | CertificateError::Other(_) => {
-                    "no trusted CA has issued it for a server: give the CA's certificate with --ca-file or BRUIT_CA_FILE".into()
-                }
-                _ => super::print::sanitize(&why.to_string()),
-            };
+            let why = super::print::sanitize(&describe(why));
             Failure::permanent(exit::DENIED, format!("cannot trust the certificate of {address}: {why}"))
         }
         Some(Error::InvalidMessage(_)) => {
             Failure::permanent(exit::USAGE, format!("{address} does not serve TLS: use http://, or set the agent's tls_cert"))
         }
         _ => Failure::new(exit::UNREACHABLE, format!("the TLS handshake with {address} failed: {error}")),
+    }
+}
+
+fn describe(error: &CertificateError) -> String {
+    let date = |time: &UnixTime| humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(time.as_secs()));
+    match error {
+        // `Other` is what a self-signed certificate causes if it is marked as a CA.
+        CertificateError::UnknownIssuer | CertificateError::BadSignature | CertificateError::Other(_) => {
+            "no trusted CA has issued it for a server: give the CA's certificate with --ca-file or BRUIT_CA_FILE".into()
+        }
+        CertificateError::ExpiredContext { time, not_after } => {
+            format!("it or an intermediate expired at {}, and this machine's time is {}", date(not_after), date(time))
+        }
+        CertificateError::NotValidYetContext { time, not_before } => {
+            format!("it or an intermediate is not valid until {}, and this machine's time is {}", date(not_before), date(time))
+        }
+        CertificateError::NotValidForNameContext { expected, presented } => {
+            // rustls gives each name in a form such as `DnsName("example.org")`.
+            let names = presented.iter().filter_map(|name| Some(name.split_once('(')?.1.trim_matches(['"', ')'])));
+            match names.collect::<Vec<_>>().join(", ").as_str() {
+                "" => format!("it has no subjectAltName, which must list {}", expected.to_str()),
+                names => format!("it is valid for {names}, but not for {}", expected.to_str()),
+            }
+        }
+        _ => error.to_string(),
     }
 }
 
@@ -133,7 +157,6 @@ impl ServerCertVerifier for Verifier {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::time::Duration;
 
     #[test]
     fn certificate_in_the_ca_file_must_still_be_current_and_name_the_server() {

@@ -1,5 +1,6 @@
 //! TLS and bearer tokens on `--http`.
 
+mod chain;
 mod client;
 mod reload;
 mod scopes;

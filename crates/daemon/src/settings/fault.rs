@@ -1,5 +1,6 @@
 //! Errors in the settings, displayed with their source location.
 
+use super::secrets::redact;
 use std::fmt;
 
 /// The maximum edit distance for a "did you mean" suggestion.
@@ -11,6 +12,17 @@ pub(crate) struct Fault {
     pub(crate) message: String,
     pub(crate) at: Location,
     pub(crate) help: Option<String>,
+}
+
+impl Fault {
+    /// Hides the secrets in all parts. Every error and warning passes through this before it is shown or logged.
+    pub(super) fn redacted(mut self) -> Fault {
+        let place = match &mut self.at {
+            Location::Argument(text) | Location::File(text) | Location::Span { text, .. } => text,
+        };
+        [place, &mut self.message].into_iter().chain(&mut self.help).for_each(|text| *text = redact(text));
+        self
+    }
 }
 
 /// The reason that a value is invalid, without a location.
@@ -108,7 +120,7 @@ pub struct Faults(Vec<Fault>);
 
 impl Faults {
     pub(crate) fn add(&mut self, fault: Fault) {
-        self.0.push(fault);
+        self.0.push(fault.redacted());
     }
 
     pub(crate) fn is_empty(&self) -> bool {

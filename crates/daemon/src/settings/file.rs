@@ -1,6 +1,7 @@
 //! Reads the TOML configuration file.
 
 use super::fault::{Fault, Faults, Location, nearest};
+use super::secrets::find_private_key;
 use super::text::{Text, read_bytes};
 use super::value::{normalize_number, same_name, tag};
 use super::{Layer, Origin, SETTINGS, Setting, Shape, Value};
@@ -32,6 +33,12 @@ pub(super) fn read(path: &Path, had_settings: bool, faults: &mut Faults) -> Laye
 fn parse(path: &str, Text { text, invalid_offsets }: &Text, faults: &mut Faults) -> Layer {
     let (table, errors) = DeTable::parse_recoverable(text);
     let locate = |span: Range<usize>| Location::span(path, text, span);
+    // Each line of the key would be quoted in an error of its own, where it cannot be recognised.
+    if let Some(start) = find_private_key(text).filter(|_| !errors.is_empty()) {
+        let help = Some("keep the key in a file of its own, and set tls_key to its path".into());
+        faults.add(Fault { message: "the file contains a private key".into(), at: locate(start..start), help });
+        return Vec::new();
+    }
     let not_utf8 = |at| Fault { message: "this character is not UTF-8".into(), at, help: Some("save the file as UTF-8".into()) };
     // Invalid bytes in a comment are harmless.
     if let Some(at) = invalid_offsets.iter().find(|at| is_in_key_or_value(table.get_ref(), **at)) {

@@ -93,3 +93,30 @@ fn handler_runs_over_tls_without_the_flag_until_the_api_is_opened() {
     site.run("query env --timeout 2m", 5);
     assert_eq!(handler.exit_code(), Some(78), "{}", handler.log());
 }
+
+#[test]
+fn listing_the_tags_needs_only_read() {
+    let site = Site::new(&[("viewer", "read")]);
+    let _agent = site.start();
+    let changed = site.run("tags --set role=web -o json", 0);
+    assert_eq!(finish(&mut site.remote("viewer", "tags -o json"), 0), changed);
+    assert_eq!(finish(&mut site.remote("viewer", "tags"), 0), "role=web\n");
+    finish(&mut site.remote("viewer", "tags --set role=db"), 4);
+}
+
+#[test]
+fn messages_name_the_cause_of_a_wrong_port_name_or_variable() {
+    let site = Site::new(&[]);
+    let metrics = format!("127.0.0.1:{}", crate::share::port());
+    site.configure(&format!("metrics = '{metrics}'"));
+    let other = rcgen::generate_simple_self_signed(["other.example", "192.0.2.1"].map(String::from)).unwrap();
+    site.write("cert.pem", other.cert.pem());
+    site.write("key.pem", other.signing_key.serialize_pem());
+    let _agent = site.start();
+    assert_contains(&site.run(&format!("members --agent {metrics}"), 3), "--metrics address");
+    let mismatch = site.run(&format!("members --agent {} --ca-file cert.pem", site.url()), 4);
+    assert_contains(&mismatch, "it is valid for other.example, 192.0.2.1, but not for 127.0.0.1");
+    let shown = site.local("config show").env("BRUIT_AGENT", "a").output().unwrap();
+    assert_contains(&crate::machine::text(&shown.stderr), "add --agent");
+    assert_eq!(crate::machine::text(&shown.stdout), site.run("config show", 0));
+}

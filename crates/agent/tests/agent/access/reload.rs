@@ -40,6 +40,45 @@ fn revoking_or_narrowing_a_token_ends_only_the_affected_streams() {
     running[0].wait_for_output("after");
 }
 
+#[test]
+fn running_commands_follow_a_replaced_ca_file_and_token_file() {
+    let site = Site::new(&[("old", "read,execute:queries")]);
+    let _agent = site.start();
+    let lines = ["monitor --cursor cursor", "watch kv -- cat", "handle user -- cat", "handle query -- true"];
+    let spawn = |(i, line): (usize, &&str)| Process::spawn(&site.machine, &i.to_string(), &mut site.remote("old", line));
+    let mut running: Vec<Process> = lines.iter().enumerate().map(spawn).collect();
+    running[2..].iter().for_each(|handler| handler.wait_for_log("ready on agent a"));
+    until("all streams are open", || {
+        site.run("event before", 0);
+        running[..2].iter().all(|process| !process.output().is_empty())
+    });
+    let replace = |name: &str, contents: String| {
+        site.write("next", contents);
+        std::fs::rename(site.machine.path("next"), site.machine.path(name)).unwrap();
+    };
+
+    let renewed = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+    replace("ca.pem", site.read("ca.pem") + &renewed.cert.pem());
+    site.write("cert.pem", renewed.cert.pem());
+    site.write("key.pem", renewed.signing_key.serialize_pem());
+    let entry = site.generate("new", "read,execute:queries");
+    site.write("bruit.toml", site.read("bruit.toml") + &entry);
+    site.run("reload", 0);
+    replace("old.token", site.secret("new"));
+    site.configure(&entry);
+    site.run("reload", 0);
+    site.run("event renewed renewed", 0);
+    site.run("kv put renewed 1", 0);
+    running[..3].iter().for_each(|process| process.wait_for_output("renewed"));
+    until("the handler has registered again", || site.local("query ping").output().unwrap().status.success());
+
+    site.generate("unknown", "read");
+    replace("old.token", site.secret("unknown"));
+    site.configure("");
+    site.run("reload", 0);
+    running.iter_mut().for_each(|process| assert_eq!(process.exit_code(), Some(4), "{}", process.log()));
+}
+
 /// Reads from a connection up to and including `end`.
 fn read_until(connection: &mut TcpStream, end: &str) -> String {
     let (mut bytes, mut byte) = (Vec::new(), [0]);

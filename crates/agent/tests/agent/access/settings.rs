@@ -1,6 +1,6 @@
 //! Validation of the tokens, and the warnings about an exposed listener.
 
-use super::{Site, assert_contains};
+use super::{Site, assert_contains, finish};
 use std::os::unix::fs::PermissionsExt;
 
 #[test]
@@ -44,4 +44,25 @@ fn listener_beyond_loopback_warns_unless_it_has_tokens_and_tls() {
     for flags in ["--http 127.0.0.1:0", "--http 0.0.0.0:0 -c bruit.toml"] {
         assert_eq!(validate(flags), "the settings are valid\n");
     }
+}
+
+#[test]
+fn misplaced_secrets_are_neither_printed_nor_logged() {
+    let site = Site::new(&[("ci", "read")]);
+    let agent = site.start();
+    let (token, key) = (site.secret("ci"), site.read("key.pem"));
+    let mut output = String::new();
+    for settings in ["[tokens.x]\nhash=@", "token='@'", "tokens=['@']", "[tokens]\nx='@'", "@", "http_auth='@'", &key] {
+        site.configure(&settings.replace('@', &token));
+        for line in ["config validate -c bruit.toml", "config validate -c bruit.toml -o json", "reload"] {
+            output += &site.run(line, 78);
+        }
+    }
+    output += &finish(site.local("config validate --tls-cert cert.pem").env("BRUIT_TLS_KEY", &key), 78);
+    assert_contains(&output, "tls_key must be the path of a PEM file");
+    output += &finish(site.local("config validate --tls-key").arg(&key), 2);
+    output += &site.run(&format!("info --agent https://x:{token}@127.0.0.1:{}", site.port), 2);
+    site.run("leave", 0);
+    output += &agent.wait().1;
+    assert!(!output.contains(&token[6..30]) && !output.contains(key.lines().nth(2).unwrap()), "{output}");
 }

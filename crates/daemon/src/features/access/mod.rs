@@ -63,7 +63,7 @@ impl Http {
 fn metrics(page: &mut Exposition, agent: &Agent) {
     let help = "Requests on the HTTP listener that were refused, by status.";
     page.counters("http_denied_total", help, "status", agent.http.access.refusals());
-    let expiry = agent.http.certificate.borrow().as_ref().map(|certificate| *certificate.validity().end());
+    let expiry = agent.http.certificate.borrow().as_ref().map(Certificate::expiry);
     let sample = expiry.map(|at| (String::new(), at.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()));
     page.family("tls_certificate_expiry_seconds", "gauge", "Unix time at which the TLS certificate in use expires.", sample);
 }

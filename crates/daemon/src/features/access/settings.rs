@@ -7,7 +7,6 @@ use crate::settings::{Fault, Location, Setting, Settings, Values, is_loopback, l
 use bruit_http::{Certificate, Token};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::time::SystemTime;
 
 #[rustfmt::skip]
 pub(super) const SETTINGS: &[Setting] = &[
@@ -83,11 +82,7 @@ pub(super) fn warnings(settings: &Settings, values: &Values) -> Vec<Fault> {
             help: Some("set `http_auth = \"require\"` to keep it closed, or `http_auth = \"off\"` to open it".into()),
         });
     }
-    let start = access.certificate.as_ref().map(|certificate| *certificate.validity().start());
-    if let Some(start) = start.filter(|start| *start > SystemTime::now()) {
-        let message = format!("the certificate is not valid until {}", humantime::format_rfc3339_seconds(start));
-        warnings.push(fault(values, "tls_cert", message, "clients refuse it until then; check this machine's clock"));
-    }
+    warnings.extend(access.certificate.iter().flat_map(|certificate| certificate::warnings(certificate, values)));
     warnings
 }
 

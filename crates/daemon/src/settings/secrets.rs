@@ -1,0 +1,89 @@
+//! Hides secrets in error messages, which quote the input. A secret that was put in the wrong place would otherwise reach a log.
+
+/// The start of every generated token. It lets people and secret scanners recognise one.
+pub const TOKEN_PREFIX: &str = "bruit_";
+/// The number of characters of 32 bytes in base64, without padding. Both a token and an encryption key have 32 bytes.
+const SECRET_LENGTH: usize = 43;
+/// The shortest part of a token that is hidden. Only its mixed case distinguishes it from a name such as `bruit_members`.
+const MIN_FRAGMENT: usize = 16;
+const PEM_BEGIN: &str = "-----BEGIN ";
+const PEM_END: &str = "-----END ";
+const PEM_DASHES: &str = "-----";
+
+/// Returns `text` without tokens, encryption keys, credentials in URLs, and PEM private keys. All but the last are replaced by
+/// one `*` for each character, so that columns remain valid.
+pub fn redact(text: &str) -> String {
+    let mut text = without_private_keys(text);
+    for range in [tokens(&text), encryption_keys(&text), url_credentials(&text)].concat() {
+        // A range that is not ASCII is masked by bytes, which keeps the other ranges valid.
+        text.replace_range(range.clone(), &"*".repeat(range.len()));
+    }
+    text
+}
+
+/// Returns the offset of the first PEM private key.
+pub(super) fn find_private_key(text: &str) -> Option<usize> {
+    let is_key = |at: &usize| {
+        let label = text[at + PEM_BEGIN.len()..].split(['-', '\n']).next();
+        label.is_some_and(|label| label.contains("PRIVATE KEY"))
+    };
+    text.match_indices(PEM_BEGIN).map(|(at, _)| at).find(is_key)
+}
+
+fn without_private_keys(mut text: &str) -> String {
+    let mut kept = String::new();
+    while let Some(start) = find_private_key(text) {
+        kept.extend([&text[..start], "[private key]"]);
+        text = text[start..].split_once(PEM_END).and_then(|(_, end)| end.split_once(PEM_DASHES)).map_or("", |(_, rest)| rest);
+    }
+    kept + text
+}
+
+type Ranges = Vec<std::ops::Range<usize>>;
+
+fn tokens(text: &str) -> Ranges {
+    let secret_after = |(at, _)| {
+        let start = at + TOKEN_PREFIX.len();
+        let word = text[start..].split(|c: char| !c.is_ascii_alphanumeric() && !"-_".contains(c)).next()?;
+        let is_mixed = word.contains(|c: char| c.is_ascii_uppercase()) && word.contains(|c: char| c.is_ascii_lowercase());
+        (word.len() >= if is_mixed { MIN_FRAGMENT } else { SECRET_LENGTH }).then_some(start..start + word.len())
+    };
+    text.match_indices(TOKEN_PREFIX).filter_map(secret_after).collect()
+}
+
+fn encryption_keys(text: &str) -> Ranges {
+    let key_before = |(end, _): (usize, &str)| {
+        let word = text[..end].rsplit(|c: char| !c.is_ascii_alphanumeric() && !"+/".contains(c)).next()?;
+        (word.len() == SECRET_LENGTH).then_some(end - word.len()..end)
+    };
+    text.match_indices('=').filter_map(key_before).collect()
+}
+
+fn url_credentials(text: &str) -> Ranges {
+    let user_after = |(at, separator): (usize, &str)| {
+        let start = at + separator.len();
+        let authority = text[start..].split(|c: char| c == '/' || c.is_whitespace()).next()?;
+        Some(start..start + authority.rfind('@')?)
+    };
+    text.match_indices("://").filter_map(user_after).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn secrets_are_hidden_and_other_text_is_kept() {
+        let (secret, stars) = (format!("{}a", "Ab3".repeat(14)), "*".repeat(SECRET_LENGTH));
+        for template in ["hash=bruit_X", "[\"bruit_X\", \"bruit_X\"]", "--key-file X=", "https://X@host/a@b"] {
+            assert_eq!(redact(&template.replace('X', &secret)), template.replace('X', &stars));
+        }
+        assert_eq!(redact("http://é:bruit_Ab-_Ab-_Ab-_Ab-_@a:1"), format!("http://{}@a:1", "*".repeat(25)));
+        let key = "-----BEGIN EC PRIVATE KEY-----\nMHcC\n-----END EC PRIVATE KEY-----";
+        assert_eq!(redact(&format!("a {key}: b {}", &key[..35])), "a [private key]: b [private key]");
+        for text in ["bruit_tls_certificate_expiry_seconds", "BRUIT_TOKEN_FILE=a", "http://a:1/@b", "-----BEGIN CERTIFICATE-----"]
+        {
+            assert_eq!(redact(text), text);
+        }
+    }
+}
