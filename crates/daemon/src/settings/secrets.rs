@@ -2,8 +2,10 @@
 
 /// The start of every generated token. It lets people and secret scanners recognise one.
 pub const TOKEN_PREFIX: &str = "bruit_";
-/// The number of characters of 32 bytes in base64, without padding. Both a token and an encryption key have 32 bytes.
+/// The number of characters of 32 bytes in base64, without padding. Tokens and Serf's keys have this form.
 const SECRET_LENGTH: usize = 43;
+/// The number of hexadecimal digits of an encryption key.
+const KEY_DIGITS: usize = 64;
 /// The shortest part of a token that is hidden. Only its mixed case distinguishes it from a name such as `bruit_members`.
 const MIN_FRAGMENT: usize = 16;
 const PEM_BEGIN: &str = "-----BEGIN ";
@@ -14,7 +16,7 @@ const PEM_DASHES: &str = "-----";
 /// one `*` for each character, so that columns remain valid.
 pub fn redact(text: &str) -> String {
     let mut text = without_private_keys(text);
-    for range in [tokens(&text), encryption_keys(&text), url_credentials(&text)].concat() {
+    for range in [tokens(&text), hexadecimal_keys(&text), base64_keys(&text), url_credentials(&text)].concat() {
         // A range that is not ASCII is masked by bytes, which keeps the other ranges valid.
         text.replace_range(range.clone(), &"*".repeat(range.len()));
     }
@@ -51,7 +53,14 @@ fn tokens(text: &str) -> Ranges {
     text.match_indices(TOKEN_PREFIX).filter_map(secret_after).collect()
 }
 
-fn encryption_keys(text: &str) -> Ranges {
+/// The digits of a hash after `sha256:`, or of a container's id in a path, are not a key.
+fn hexadecimal_keys(text: &str) -> Ranges {
+    let words = text.split(|c: char| !c.is_ascii_hexdigit()).filter(|word| word.len() == KEY_DIGITS);
+    let starts = words.map(|word| word.as_ptr().addr() - text.as_ptr().addr());
+    starts.filter(|at| !text[..*at].ends_with([':', '/'])).map(|at| at..at + KEY_DIGITS).collect()
+}
+
+fn base64_keys(text: &str) -> Ranges {
     let key_before = |(end, _): (usize, &str)| {
         let word = text[..end].rsplit(|c: char| !c.is_ascii_alphanumeric() && !"+/".contains(c)).next()?;
         (word.len() == SECRET_LENGTH).then_some(end - word.len()..end)
@@ -79,6 +88,8 @@ mod tests {
             assert_eq!(redact(&template.replace('X', &secret)), template.replace('X', &stars));
         }
         assert_eq!(redact("http://é:bruit_Ab-_Ab-_Ab-_Ab-_@a:1"), format!("http://{}@a:1", "*".repeat(25)));
+        let digits = "0f".repeat(32);
+        assert_eq!(redact(&format!("{digits} sha256:{digits}")), format!("{} sha256:{digits}", "*".repeat(KEY_DIGITS)));
         let key = "-----BEGIN EC PRIVATE KEY-----\nMHcC\n-----END EC PRIVATE KEY-----";
         assert_eq!(redact(&format!("a {key}: b {}", &key[..35])), "a [private key]: b [private key]");
         for text in ["bruit_tls_certificate_expiry_seconds", "BRUIT_TOKEN_FILE=a", "http://a:1/@b", "-----BEGIN CERTIFICATE-----"]
