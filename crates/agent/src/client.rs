@@ -113,6 +113,7 @@ pub(crate) fn run(command: &Client, agent: Option<String>, format: Output) -> Re
                     None => members::list(command, filter, reply, agent, format).await,
                 }
             }
+            Client::Service(_) => print_reply(command, service::require_support(socket.request(&request).await?)?, format),
             _ => print_reply(command, socket.request(&request).await?, format),
         }
     })

@@ -124,6 +124,10 @@ impl Join {
         (count > 0).then(|| self.contacts().nth(rng.below(count) as usize).expect("the index is below the count"))
     }
 
+    pub(crate) fn has_explicit_contacts(&self) -> bool {
+        !self.explicit_contacts.is_empty()
+    }
+
     pub(crate) fn has_unvisited(&self) -> bool {
         !self.unvisited.is_empty()
     }
@@ -182,8 +186,9 @@ impl Swim {
     ///
     /// If any are new, a node without live peers tries to join immediately. Any other node pings the new ones to compare views.
     pub fn set_seeds(&mut self, cx: &mut Context<'_, Self>, contacts: &[PeerId]) {
-        let join = &mut self.active.join;
         let resolved: Vec<PeerId> = contacts.iter().take(MAX_SEEDS).copied().collect();
+        self.active.seed_watch.set_seeds(&resolved);
+        let join = &mut self.active.join;
         let old = std::mem::replace(&mut join.seeds, resolved);
         join.unvisited.retain(|contact| join.explicit_contacts.contains(contact) || join.seeds.contains(contact));
         let new: Vec<PeerId> = join.seeds.iter().filter(|seed| !old.contains(seed)).copied().collect();
@@ -255,7 +260,7 @@ impl Swim {
 
     /// Returns the contacts and the restored members, interleaved.
     fn all_contacts(&self) -> Vec<PeerId> {
-        let (mut contacts, mut restored) = (self.active.join.contacts(), self.restored().map(crate::Member::id));
+        let (mut contacts, mut restored) = (self.active.join.contacts(), self.restored_contacts().map(crate::Member::id));
         let mut all = Vec::new();
         loop {
             let pair = (contacts.next(), restored.next());
@@ -330,6 +335,14 @@ impl Swim {
                 let was_active = round.active_stream.take_if(|active_stream| *active_stream == stream).is_some();
                 self.on_attempt_failed(cx, contact, why, was_active);
             }
+        }
+    }
+
+    /// Records which node is at a contact's address, if a message from `peer` arrived on a connection of the current round.
+    pub(crate) fn identify_join_contact(&mut self, from: Origin, peer: PeerId) {
+        let (Some(round), Some(stream)) = (&self.active.join.round, from.path.stream()) else { return };
+        if let Some(to) = round.attempts.iter().find(|attempt| attempt.stream == stream).map(|attempt| attempt.to) {
+            self.active.seed_watch.identify(to, peer);
         }
     }
 
@@ -446,6 +459,7 @@ impl Swim {
         let join = &mut self.active.join;
         (join.failures, join.backing_off, join.joined) = (0, false, true);
         join.unvisited = join.contacts().filter(|other| *other != contact).collect();
+        self.active.seed_watch.on_cluster_reached();
         cx.notify(Event::Joined { contact });
         self.flush(cx);
         self.begin_settling(cx);

@@ -131,10 +131,12 @@ impl Swim {
         self.expire_restored(cx);
         self.ping_dead_member(cx);
         self.rejoin_when_alone(cx);
+        self.ping_missing_seeds(cx);
         let is_periodic = !self.active.join.has_unvisited();
         if let Some(seed) = self.seed_to_ping(cx) {
             let seq = self.next_seq();
             self.active.isolation.seed_ping = is_periodic.then_some(seq);
+            self.active.seed_watch.on_ping_sent(seed, seq);
             cx.send(seed, Message::Ping { seq, digest: self.members.digest() });
         }
         self.verify_port(cx);

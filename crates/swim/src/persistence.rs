@@ -3,6 +3,9 @@
 //! Stored members are *restored* at the next start, with their current status unknown. They serve as join contacts, so a restart
 //! needs no seeds. Until an update about one arrives, it is listed as dead and pinged like other dead members. Restored members
 //! are kept outside the member table, so they are never gossiped.
+//!
+//! A member that leaves is deleted from disk. If no live peer remains, it is marked as left instead: it is then still a join
+//! contact after a restart, but is not listed.
 
 use crate::member::Status;
 use crate::members::Members;
@@ -21,6 +24,8 @@ const RESERVED_FOR_DEAD: usize = MAX_STORED / 4;
 const LOCAL_KEY: &[u8] = b"me";
 /// The first byte of a member's storage key.
 const MEMBER_PREFIX: u8 = b'm';
+/// Set in the stored time of death of a member that has left. Earlier releases read the value as a recent death.
+const LEFT_FLAG: u64 = 1 << 62;
 
 /// The state that is on disk or is being written.
 #[derive(Clone, Default)]
@@ -36,6 +41,8 @@ struct RestoredMember {
     member: Member,
     /// When the member was declared dead. If it was stored as live, when this process started.
     dead_since: Wall,
+    /// Whether the member had left, so that it is only a join contact.
+    has_left: bool,
 }
 
 /// The stored state, and the members restored from it.
@@ -97,10 +104,11 @@ impl Swim {
         let tombstone = self.config.tombstone.as_millis() as u64;
         let Some(persistence) = self.active.get_mut().and_then(|active| active.persistence.as_mut()) else { return };
         for (record, dead_since) in std::mem::take(&mut persistence.loaded) {
-            let dead_since = dead_since.unwrap_or(cx.wall);
+            let has_left = dead_since.is_some_and(is_left);
+            let dead_since = dead_since.map_or(cx.wall, |Wall(ms)| Wall(ms & !LEFT_FLAG));
             if cx.wall.0.saturating_sub(dead_since.0) <= tombstone {
                 cx.set_peer_record(record.id(), Some(&record));
-                persistence.restored.push(RestoredMember { member: Member::restored(record, cx.now), dead_since });
+                persistence.restored.push(RestoredMember { member: Member::restored(record, cx.now), dead_since, has_left });
             }
         }
         self.begin_round(cx);
@@ -116,10 +124,19 @@ impl Swim {
             .collect()
     }
 
-    /// Returns the restored members that are not in the member table.
+    /// Returns the restored members that are not in the member table, except those that had left.
     pub(crate) fn restored(&self) -> impl Iterator<Item = &Member> {
-        let all = self.active.persistence.iter().flat_map(|persistence| &persistence.restored).map(|restored| &restored.member);
-        all.filter(|member| self.members.get(member.id()).is_none())
+        self.all_restored().filter(|restored| !restored.has_left).map(|restored| &restored.member)
+    }
+
+    /// Returns the restored members that are not in the member table, including those that had left.
+    pub(crate) fn restored_contacts(&self) -> impl Iterator<Item = &Member> {
+        self.all_restored().map(|restored| &restored.member)
+    }
+
+    fn all_restored(&self) -> impl Iterator<Item = &RestoredMember> {
+        let all = self.active.persistence.iter().flat_map(|persistence| &persistence.restored);
+        all.filter(|restored| self.members.get(restored.member.id()).is_none())
     }
 
     /// Moves `peer` into the member table as dead if it is a restored member, so that an update can be applied to it.
@@ -155,6 +172,7 @@ impl Swim {
             return;
         }
         let now = (self.members.me().incarnation, self.active.clock.now());
+        let is_alone = self.members.live_count() == 0 && !self.is_partial();
         let Some(persistence) = self.active.get_mut().and_then(|active| active.persistence.as_mut()) else { return };
         let before = persistence.persisted.clone();
         let mut batch = Batch::new();
@@ -162,7 +180,11 @@ impl Swim {
             let write = |out: &mut Vec<u8>| [now.0, now.1].into_iter().for_each(|n| put_varint(out, n));
             batch.push((LOCAL_KEY.to_vec(), Some(bytes(write))));
         }
-        persistence.write_members(&self.members, (cx.now, cx.wall), &mut batch);
+        if is_alone {
+            persistence.write_leaves(&self.members, cx.wall, &mut batch);
+        } else {
+            persistence.write_members(&self.members, (cx.now, cx.wall), &mut batch);
+        }
         if !batch.is_empty() {
             persistence.in_flight = Some((cx.persist(batch), before));
         }
@@ -179,6 +201,21 @@ impl Swim {
 }
 
 impl Persistence {
+    /// Marks the stored members that have left, and deletes those that were pruned.
+    fn write_leaves(&mut self, members: &Members, wall: Wall, batch: &mut Batch) {
+        self.persisted.members.retain(|id, stored| {
+            let Some(member) = members.get(*id).filter(|member| member.status == Status::Left) else { return true };
+            self.last_view = None;
+            if member.pruned {
+                batch.push((key(*id), None));
+            } else if !stored.1.is_some_and(is_left) {
+                *stored = (member.record.digest(), Some(Wall(wall.0 | LEFT_FLAG)));
+                batch.push((key(*id), Some(bytes(|out| put_member(&member.record, stored.1, out)))));
+            }
+            !member.pruned
+        });
+    }
+
     /// Adds the changes to the stored members to `batch`. A node without live peers leaves them unchanged, since they are its
     /// best contacts.
     fn write_members(&mut self, members: &Members, now: (Time, Wall), batch: &mut Batch) {
@@ -209,13 +246,17 @@ impl Persistence {
         let others = members.iter().filter(|m| m.id() != me && m.status != Status::Left && !m.pruned);
         let others =
             others.map(|m| (m, (!m.is_live()).then(|| Wall(wall.0.saturating_sub(now.since(m.since).as_millis() as u64)))));
-        let restored =
-            self.restored.iter().filter(|r| members.get(r.member.id()).is_none()).map(|r| (&r.member, Some(r.dead_since)));
+        let restored = self
+            .restored
+            .iter()
+            .filter(|r| !r.has_left && members.get(r.member.id()).is_none())
+            .map(|r| (&r.member, Some(r.dead_since)));
         let (mut live, mut dead) = (Vec::new(), Vec::new());
         for (member, dead_since) in others.chain(restored) {
             let persisted = self.persisted.members.get(&member.id());
             // Keep the stored time of death. Recomputing it would give a different value as the clocks drift.
-            let dead_since = dead_since.map(|dead_since| persisted.and_then(|persisted| persisted.1).unwrap_or(dead_since));
+            let stored = persisted.and_then(|persisted| persisted.1).filter(|stored| !is_left(*stored));
+            let dead_since = dead_since.map(|dead_since| stored.unwrap_or(dead_since));
             let all = if dead_since.is_some() { &mut dead } else { &mut live };
             all.push((persisted.is_none(), member.id(), &member.record, dead_since));
         }
@@ -225,6 +266,10 @@ impl Persistence {
         let all = dead.into_iter().chain(live).chain(remaining_dead).take(MAX_STORED);
         all.map(|(_, id, record, dead_since)| (id, (record.clone(), dead_since))).collect()
     }
+}
+
+fn is_left(dead_since: Wall) -> bool {
+    dead_since.0 & LEFT_FLAG != 0
 }
 
 fn key(id: PeerId) -> Vec<u8> {

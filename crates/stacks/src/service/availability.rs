@@ -8,6 +8,8 @@
 //!      +--------------------------------------------------------------------------------------------+
 //!                                         the stale time has passed
 //! ```
+//!
+//! A node that is leaving stays in `Syncing`.
 
 use super::encoding;
 use bruit_proto::{Duration, PeerId, Peers, Time};
@@ -149,6 +151,7 @@ impl Availability {
             self.scan_awaited(swim, state, now);
         }
         self.phase = match self.phase {
+            _ if swim.is_leaving() => Phase::Syncing,
             Phase::Syncing if state.is_running() && self.has_synced(swim, now) => {
                 self.awaited.clear();
                 Phase::Synced
@@ -182,6 +185,10 @@ impl Availability {
         if swim.is_empty() {
             // The members that an earlier process stored are listed as dead.
             return (self.has_met_peer || !self.is_awaiting_seeds) && swim.members().all(|member| member.status != Status::Dead);
+        }
+        // The peers have only joined this node, so they know no more about the seeds' cluster than it does.
+        if self.is_awaiting_seeds && swim.awaiting_seeds_since().is_some_and(|since| now.since(since) < self.stale_for) {
+            return false;
         }
         // Silence shows that a member publishes no state only if this node's network works.
         let is_connected = || swim.health() == 0 && !swim.is_isolated() && swim.unreachable().is_none();

@@ -213,3 +213,32 @@ fn unreadable_rows_are_counted_and_skipped() {
         c.h.run(secs(5));
     }
 }
+
+#[test]
+fn last_peers_that_left_or_were_removed_are_not_restored_as_dead() {
+    let mut c = persistent_cluster(4, 14);
+    [2, 3].into_iter().for_each(|i| c.h.kill(i));
+    c.h.turn(4, |s, cx| s.leave(cx));
+    c.h.run(secs(1));
+    c.h.kill(4);
+    c.h.run(secs(60));
+    c.h.turn(1, |s, cx| s.force_leave(cx, "n2", false)).expect("the member is known");
+    c.h.turn(1, |s, cx| s.force_leave(cx, "n3", true)).expect("the member is known");
+    for _ in 0..2 {
+        c.h.run(secs(5));
+        c.restart_from_disk(1);
+        assert_eq!((c.h.site(1).members().count(), c.h.site(1).counters().unreadable), (1, 0));
+    }
+}
+
+#[test]
+fn last_peer_that_left_is_still_a_join_contact() {
+    let mut c = persistent_cluster(2, 15);
+    c.h.turn(2, |s, cx| s.leave(cx));
+    c.h.run(secs(5));
+    c.h.kill(2);
+    c.restart_from_disk(1);
+    assert_eq!(c.sees(1, 2), None);
+    c.restart(2);
+    c.until(secs(10), Cluster::agree).expect("the node rejoins through the stored address");
+}

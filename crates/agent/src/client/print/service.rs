@@ -11,8 +11,13 @@ pub(super) fn text(command: &ServiceCommand, body: &Value) -> Result<(), Failure
         return Ok(());
     }
     let LocalService { name, status, reason, persistent, .. } = decode(body)?;
+    let is_unchecked = status == InstanceStatus::Failing && reason.as_deref() == Some("not checked yet");
     let status = reason.map_or_else(|| status.to_string(), |reason| format!("{status} ({reason})"));
     let line = match command {
+        ServiceCommand::Add(options) if is_unchecked && options.check_ttl.is_some() => {
+            format!("registered {name}: waiting for `bruit service pass {name}`")
+        }
+        ServiceCommand::Add(_) if is_unchecked => format!("registered {name}: waiting for its first check"),
         ServiceCommand::Add(_) => format!("registered {name}: {status}"),
         ServiceCommand::Rm(_) => format!("removed {name}"),
         _ => format!("{name} is {status}"),

@@ -102,7 +102,8 @@ fn an_https_check_verifies_the_certificate_unless_told_not_to() {
 fn a_ttl_check_follows_reports_and_expires() {
     let machine = Machine::new();
     let _agent = machine.start("a", &[]);
-    run(&machine, "service add job --port 80 --check-ttl 1h", 0);
+    let added = run(&machine, "service add job --port 80 --check-ttl 1h", 0);
+    assert!(added.starts_with("registered job: waiting for `bruit service pass job`\n"), "{added}");
     assert_eq!(statuses(&machine, "job"), "failing: not checked yet");
     run(&machine, "service pass job", 0);
     assert_eq!(statuses(&machine, "job"), "passing");
@@ -147,4 +148,19 @@ fn a_registered_check_stops_connecting_when_the_node_loses_the_address() {
     let remove = format!("-n -t {} ip address del 192.0.2.1/32 dev lo", agent.child.id());
     debian::run(Command::new("nsenter").args(remove.split(' '))).expect("the address is removed");
     wait_for(&machine, "web", "failing: the target is not an address of this node");
+}
+
+#[test]
+fn a_check_that_was_passing_passes_after_a_restart_until_its_first_result() {
+    let (machine, server) = (Machine::new(), Server::start());
+    let web = |port| format!("services.web = {{ port = {port}, check_http = 'http://{}', timeout = '1m' }}", server.at);
+    let agent = start(&machine, &web(80));
+    let saved = || std::fs::read_to_string(machine.path("data/services.json")).unwrap_or_default();
+    wait::until("the result is saved", || saved().contains("passing_port"));
+    server.respond_with("");
+    drop(agent);
+    for (port, expected) in [(80, "passing"), (81, "failing: not checked yet")] {
+        let _agent = start(&machine, &web(port));
+        assert_eq!((statuses(&machine, "web").as_str(), get(&machine, "/readyz").0), (expected, 503));
+    }
 }

@@ -211,3 +211,70 @@ fn packet_loss_does_not_affect_the_list() {
     cluster.node(7).services().deregister("web").unwrap();
     assert!(settle(&mut cluster, 0..8, &current(0..7)) < secs(5));
 }
+
+#[test]
+fn leaving_node_is_unavailable_at_once() {
+    let mut cluster = web_cluster(1, 1);
+    cluster.leave(0);
+    assert_eq!(answer(&mut cluster, 0), Answer::Unavailable);
+}
+
+/// Returns nodes that expect seeds, but have not been given any yet.
+fn nodes_awaiting_seeds(n: u32) -> Cluster {
+    let make = |local: &Local| {
+        let full = Full::full(local.seed, CoreConfig::default(), Default::default(), Arc::clone(&local.record), &local.restored);
+        full.with_state(Arc::default(), &local.restored).with_services(vec![web()], STALE_FOR, true, Box::new(|_| {}))
+    };
+    Cluster::with_protocol(n, make, |_, _, _| {})
+}
+
+fn set_seed(cluster: &mut Cluster, i: u32, seed: u32) {
+    let contact = cluster.world().contact(i, seed);
+    cluster.command(i, |full, cx| full.set_seeds(cx, &[contact]));
+}
+
+#[test]
+fn joiner_does_not_make_a_node_available_whose_seed_is_unreachable() {
+    for heals in [true, false] {
+        let mut cluster = nodes_awaiting_seeds(4);
+        cluster.partition(&[2, 3]);
+        [(1, 0), (2, 0)].into_iter().for_each(|(i, seed)| set_seed(&mut cluster, i, seed));
+        cluster.run(secs(5));
+        set_seed(&mut cluster, 3, 2);
+        observe(&mut cluster, secs(70), 100, |cluster| assert_eq!(answer(cluster, 2), Answer::Unavailable));
+        if heals {
+            cluster.heal();
+            assert!(settle(&mut cluster, [2], &current(0..4)) < secs(15));
+        } else {
+            assert!(settle(&mut cluster, [2], &current(2..4)) < STALE_FOR);
+        }
+    }
+}
+
+#[test]
+fn first_node_is_available_once_its_seed_has_joined_it() {
+    let mut cluster = nodes_awaiting_seeds(2);
+    cluster.kill(1);
+    set_seed(&mut cluster, 0, 1);
+    cluster.run(secs(30));
+    cluster.restart(1);
+    set_seed(&mut cluster, 1, 0);
+    assert!(settle(&mut cluster, 0..2, &current(0..2)) < secs(5));
+}
+
+#[test]
+fn dead_seed_does_not_delay_a_node_that_its_cluster_contacts() {
+    for n in [3, 5] {
+        let mut cluster = nodes_awaiting_seeds(n);
+        let dead = n - 1;
+        cluster.kill(dead);
+        (1..dead).for_each(|i| set_seed(&mut cluster, i, 0));
+        cluster.run(secs(10));
+        cluster.kill(0);
+        cluster.run(secs(30));
+        cluster.wipe(0);
+        cluster.restart(0);
+        set_seed(&mut cluster, 0, dead);
+        assert!(settle(&mut cluster, [0], &current(0..dead)) < secs(15), "{n} nodes");
+    }
+}

@@ -91,7 +91,7 @@ impl Shared {
             if (&state.verdict, state.has_result) != (&before.verdict, before.has_result) {
                 self.signals.unpublished.notify_one();
             }
-            if state.expiry_ms != before.expiry_ms {
+            if (state.expiry_ms, state.verdict.is_ok()) != (before.expiry_ms, before.verdict.is_ok()) {
                 self.signals.unsaved.notify_one();
             }
         });

@@ -39,6 +39,9 @@ pub(super) struct SavedInstance {
     draining: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     ttl_expiry_ms: Option<u64>,
+    /// The port of the instance, if its HTTP or TCP check is passing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    passing_port: Option<u16>,
 }
 
 /// A service on this agent. Clones share the check, which runs until the last one is dropped.
@@ -66,10 +69,13 @@ impl LocalInstance {
     }
 
     fn saved(&self) -> SavedInstance {
+        let state = self.monitor.state();
+        let is_probe_passing = matches!(self.definition.check, Check::Probe(_)) && state.verdict.is_ok();
         SavedInstance {
             registration: (self.source == Source::Api).then(|| self.definition.registration.clone()),
             draining: self.is_draining,
-            ttl_expiry_ms: self.monitor.state().expiry_ms,
+            ttl_expiry_ms: state.expiry_ms,
+            passing_port: is_probe_passing.then(|| self.definition.service.port()),
         }
     }
 }
@@ -95,10 +101,11 @@ impl Table {
         }
     }
 
-    /// Adds an instance with the state that an earlier run saved.
+    /// Adds an instance with the state that an earlier run saved. A check that was passing passes until its first result.
     pub(super) fn restore(&mut self, definition: Arc<Definition>, source: Source, saved: &Saved) {
         let saved = saved.services.get(definition.name()).cloned().unwrap_or_default();
-        self.start(definition, source, &saved, false);
+        let was_passing = saved.passing_port == Some(definition.service.port());
+        self.start(definition, source, &saved, was_passing);
     }
 
     /// Adds or replaces an instance. A replacement keeps the drain and, on the same port, passes until its check fails.
