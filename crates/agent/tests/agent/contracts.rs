@@ -74,6 +74,7 @@ const NOT_RUN: &[&str] = &[
     "watch members",
     "watch kv",
     "watch ring",
+    "watch service",
     "kv merge",
     "keys rotate",
     "observe",
