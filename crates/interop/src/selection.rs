@@ -83,14 +83,16 @@ impl Selection {
         views_differ: bool,
         now: Duration,
     ) -> bool {
-        let present = members.iter().filter(|named| named.member.status != Status::Left).filter_map(|named| named.member.address);
-        let known: BTreeSet<SocketAddr> = self.seeds.iter().copied().chain(present.clone()).collect();
+        let present = members.iter().filter(|named| named.member.status != Status::Left);
+        let addresses = present.clone().filter_map(|named| named.member.address);
+        let known: BTreeSet<SocketAddr> = self.seeds.iter().copied().chain(addresses).collect();
         self.retry_at.retain(|node, _| known.contains(node));
         // The last node stays, so that there is an error to show.
         if self.nodes().any(|node| known.contains(&node)) {
             self.slots.retain(|slot| slot.failing_since.is_none() || known.contains(&slot.node));
         }
-        let running = self.seeds.iter().copied().chain(present.filter(|node| !reported_failed.contains(node)));
+        let running = present.filter(|named| named.member.status != Status::Failed).filter_map(|named| named.member.address);
+        let running = self.seeds.iter().copied().chain(running);
         let (running, failed) = (self.candidates(running, now), self.candidates(reported_failed.iter().copied(), now));
         let awaits_trial = !views_differ && self.assign_trial(&failed, reported_failed, now);
         let unassigned = running.into_iter().filter(|node| !self.assign(*node, false, now)).count();

@@ -77,7 +77,8 @@ mod tests {
     fn a_failed_member_is_visible_in_a_cluster_larger_than_the_terminal() {
         let member = |index| {
             let status = if index == 900 { Status::Failed } else { Status::Alive };
-            let member = Member { address: None, status, details: Details::Serf(SerfDetails::default()) };
+            let member =
+                Member { address: Some(([10, 0, 0, 1], 7946).into()), status, details: Details::Serf(SerfDetails::default()) };
             NamedMember { name: format!("node-{index}"), member }
         };
         let report = Report { members: (0..1000).map(member).collect(), ..Report::default() };

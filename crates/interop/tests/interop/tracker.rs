@@ -135,6 +135,17 @@ fn a_partition_is_found_although_all_asked_nodes_are_on_one_side() {
 }
 
 #[test]
+fn a_member_that_only_the_other_side_reports_as_failed_gets_a_free_slot() {
+    let mut run = Run::new(3);
+    run.tracker.set_seeds(vec![address(1), address(3)]);
+    run.tracker.update(Duration::ZERO);
+    run.run(2, |asked| {
+        view((1..=3).map(|node| agent(node, if (node == 3) == (asked == 3) { Status::Alive } else { Status::Failed })))
+    });
+    assert_eq!(run.asked(), [1, 2, 3]);
+}
+
+#[test]
 fn a_crashed_node_is_replaced_and_rarely_tried_again() {
     let mut run = Run::new(3);
     run.run(2, |_| healthy(5));
