@@ -148,7 +148,7 @@ pub(crate) enum Command {
     /// Exits 8 on timeout, and reports each unmet condition with its last observed state. An error that waiting cannot fix ends
     /// the command immediately: 2 for invalid usage, 4 if permission is denied, 7 if the agent does not run the feature.
     Wait(WaitOptions),
-    /// Run a command whenever members, a service, keys or the ring change.
+    /// Run a command when members, services, keys or the ring change.
     ///
     /// The command gets a complete JSON snapshot on standard input: once at the start, and then whenever the snapshot has
     /// changed. Runs never overlap, and a failed run is retried. While the agent is down or not synced, the command does not run.
