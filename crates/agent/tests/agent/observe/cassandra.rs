@@ -145,6 +145,7 @@ fn assert_replied_with(node: &Node, properties: &str) {
 }
 
 #[test]
+#[ignore = "Cassandra starts too slowly beside other tests, so .ci/run has a step for it"]
 fn views_match_nodetool_through_a_partition_and_a_kill() {
     let Some((network, jars)) = set_up("cass") else { return };
     let [first, second] = start_two_nodes(&network, &jars);
@@ -203,6 +204,7 @@ fn certificate(dir: &Path, name: &str) -> [String; 2] {
 }
 
 #[test]
+#[ignore = "Cassandra starts too slowly beside other tests, so .ci/run has a step for it"]
 fn an_encrypted_node_is_observed_through_its_yaml_and_mistakes_are_explained() {
     if release().starts_with("4.") {
         return skipped("Cassandra with TLS", "the test uses the PEM settings of Cassandra 5");
