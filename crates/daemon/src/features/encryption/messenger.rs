@@ -48,7 +48,7 @@ pub(super) async fn listen(keys: Arc<AgentKeys>, mut inbox: Inbox) {
         let Some(ring) = keys.ring().await else { continue };
         match (Message::decode(&payload, &ring), Arc::clone(&slots).try_acquire_owned()) {
             (Ok(Message::Reply(number, reply)), _) => {
-                _ = keys.pending.lock().remove(&(from, number)).map(|waiter| waiter.send(reply));
+                _ = keys.pending.lock().remove(&(from, number)).map(|waiter| drop(waiter.send(reply)));
             }
             (Ok(Message::Request(number, request)), Ok(slot)) => {
                 let keys = Arc::clone(&keys);
