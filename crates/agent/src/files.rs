@@ -1,11 +1,11 @@
 //! Files that commands read and write, and the exit code for one that cannot be used.
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result};
 use bruit::KeyFileError;
 use bruit_daemon::BAD_CONFIG;
 use bruit_interop::cassandra::BindError;
 use std::fmt;
-use std::io::{self, Read, Write};
+use std::io::{self, Write};
 use std::path::Path;
 use std::process::ExitCode;
 
@@ -30,14 +30,6 @@ impl fmt::Display for UnusableFile {
 pub(crate) fn exit_code(error: &anyhow::Error) -> ExitCode {
     let is_tls_file = matches!(error.downcast_ref(), Some(BindError::TlsFile { .. }));
     if error.is::<UnusableFile>() || error.is::<KeyFileError>() || is_tls_file { BAD_CONFIG.into() } else { ExitCode::FAILURE }
-}
-
-/// Reads a text file of at most `limit` bytes.
-pub(crate) fn read_text(path: &Path, limit: u64) -> Result<String> {
-    let mut bytes = Vec::new();
-    std::fs::File::open(path)?.take(limit + 1).read_to_end(&mut bytes)?;
-    ensure!(bytes.len() as u64 <= limit, "it is larger than {limit} bytes");
-    String::from_utf8(bytes).map_err(|_| anyhow!("it is not UTF-8 text"))
 }
 
 /// Writes a file that may already exist, so a retry overwrites what a failed attempt left. The path may name a device or a pipe.

@@ -13,7 +13,6 @@ use anyhow::Result;
 use bruit_interop::cassandra::{BindError, Exchange};
 use bruit_interop::{Denied, Observation, Report, Source};
 use changes::ChangeLog;
-use screen::Screen;
 use setup::{Client, Cluster};
 use std::process::ExitCode;
 use std::time::Duration;
@@ -39,7 +38,7 @@ enum Presenter {
     /// Only the last report is printed. Until then a terminal shows what it waits for.
     Once(indicatif::ProgressBar),
     Json,
-    Screen(Screen),
+    Screen,
     Log(ChangeLog),
 }
 
@@ -142,7 +141,10 @@ impl Presenter {
         match format {
             _ if options.once => Presenter::Once(if is_redrawn { output::spinner() } else { indicatif::ProgressBar::hidden() }),
             Format::Json => Presenter::Json,
-            Format::Text if is_redrawn && output::is_interactive(&std::io::stdout()) => Presenter::Screen(Screen::open()),
+            Format::Text if is_redrawn && output::is_interactive(&std::io::stdout()) => {
+                screen::clear();
+                Presenter::Screen
+            }
             Format::Text => Presenter::Log(ChangeLog::default()),
         }
     }
@@ -151,7 +153,7 @@ impl Presenter {
     fn show_progress(&mut self, report: &Report) {
         match self {
             Presenter::Once(spinner) => spinner.set_message(render::awaited(report)),
-            Presenter::Screen(screen) => screen.draw(report),
+            Presenter::Screen => screen::draw(report),
             Presenter::Json | Presenter::Log(_) => {}
         }
     }
@@ -160,7 +162,7 @@ impl Presenter {
         match self {
             Presenter::Json => output::json(report),
             Presenter::Log(log) => log.print(report),
-            Presenter::Once(_) | Presenter::Screen(_) => {}
+            Presenter::Once(_) | Presenter::Screen => {}
         }
     }
 }

@@ -11,21 +11,16 @@ const HOME: &str = "\x1b[H";
 const CLEAR_LINE_END: &str = "\x1b[K";
 const CLEAR_BELOW: &str = "\x1b[J";
 
-pub(super) struct Screen;
+pub(super) fn clear() {
+    print!("{CLEAR_SCREEN}");
+}
 
-impl Screen {
-    pub(super) fn open() -> Screen {
-        print!("{CLEAR_SCREEN}");
-        Screen
-    }
-
-    pub(super) fn draw(&mut self, report: &Report) {
-        let (height, width) = Term::stdout().size();
-        // The cursor needs the last row, and a full row would wrap on some terminals.
-        let lines = fit(report, usize::from(height).saturating_sub(1), usize::from(width).saturating_sub(1).max(20));
-        print!("{HOME}{}{CLEAR_BELOW}", lines.iter().map(|line| format!("{line}{CLEAR_LINE_END}\n")).collect::<String>());
-        output::checked(std::io::Write::flush(&mut std::io::stdout()));
-    }
+pub(super) fn draw(report: &Report) {
+    let (height, width) = Term::stdout().size();
+    // The cursor needs the last row, and a full row would wrap on some terminals.
+    let lines = fit(report, usize::from(height).saturating_sub(1), usize::from(width).saturating_sub(1).max(20));
+    print!("{HOME}{}{CLEAR_BELOW}", lines.iter().map(|line| format!("{line}{CLEAR_LINE_END}\n")).collect::<String>());
+    output::checked(std::io::Write::flush(&mut std::io::stdout()));
 }
 
 /// Returns at most `height` lines, with the members that need attention first.

@@ -1,9 +1,10 @@
 //! Turns the command line into a client and the addresses to begin with.
 
 use crate::cli::{CassandraOptions, ObserveOptions, SerfPoolOptions, Target};
-use crate::files::{self, UnusableFile};
+use crate::files::UnusableFile;
 use crate::output::usage_error;
 use anyhow::{Context, Result, anyhow};
+use bruit_daemon::settings::read_text;
 use bruit_interop::cassandra::{self, Exchange, TlsFiles};
 use bruit_interop::{MAX_NODES, serf};
 use futures_util::future::join_all;
@@ -14,8 +15,6 @@ use tokio::sync::mpsc;
 
 const DEFAULT_NODES: usize = 3;
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The size limit of a key file or a `cassandra.yaml`. The stock file of Cassandra 5.0 has about 100 KiB.
-const MAX_FILE: u64 = 4 << 20;
 
 pub(super) struct Cluster {
     pub(super) hosts: Vec<String>,
@@ -79,7 +78,7 @@ pub(super) async fn prepare(options: &ObserveOptions) -> Result<(Cluster, Client
 
 impl SerfCredentials {
     fn read(options: &SerfPoolOptions) -> Result<SerfCredentials> {
-        let read = |path: &PathBuf| match files::read_text(path, MAX_FILE) {
+        let read = |path: &PathBuf| match read_text(path) {
             // Serf and Consul take the key itself as an argument. It must not appear in the error.
             Err(_) if serf::Keyring::parse(&path.to_string_lossy()).is_ok() => {
                 usage_error("--key-file takes the path of a file, not a key")
@@ -104,7 +103,7 @@ impl SerfCredentials {
 }
 
 fn read_yaml(path: &Path, options: &CassandraOptions) -> Result<(cassandra::Config, Vec<String>)> {
-    let yaml = cassandra::Yaml::parse(&files::read_text(path, MAX_FILE)?)?;
+    let yaml = cassandra::Yaml::parse(&read_text(path)?)?;
     if yaml.requires_tls && options.tls_cert.is_none() {
         return Err(anyhow!("it enables internode encryption: add --tls-cert, --tls-key and --tls-ca"));
     }

@@ -245,7 +245,6 @@ fn article_claims_are_reported_as_rows() {
     assert_exit(&bruit(&["lab", "article", "no-such-row"]), 2);
 }
 
-/// As with `| head -1`, a closed pipe ends the command with exit code 141 and no message.
 #[test]
 fn papers_and_claims_take_a_seed() {
     for command in [&["lab", "paper", "cassandra-round", "--rounds", "2000"][..], &["lab", "article", "rumor-ends"]] {
@@ -258,6 +257,7 @@ fn papers_and_claims_take_a_seed() {
     }
 }
 
+/// As with `| head -1`, a closed pipe ends the command with exit code 141 and no message.
 #[test]
 fn broken_pipe_exits_silently() {
     let (reader, writer) = std::io::pipe().expect("a pipe");

@@ -53,6 +53,16 @@ fn nodes_that_agree_exit_0() {
 }
 
 #[test]
+fn a_yaml_file_in_utf_16_is_read() {
+    let (machine, node) = (Machine::new(), MockNode::start(2));
+    let (host, port) = node.address.split_once(':').unwrap();
+    let yaml = format!("\u{feff}cluster_name: test\r\nlisten_address: {host}\r\nstorage_port: {port}\r\n");
+    let file = machine.path("cassandra.yaml");
+    fs::write(&file, yaml.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>()).unwrap();
+    assert_exit(&machine.bruit(&["observe", &file, "--once", "--nodes", "1"]), 0);
+}
+
+#[test]
 fn an_endpoint_that_only_one_node_knows_exits_5() {
     let (machine, a, b) = (Machine::new(), MockNode::start(2), MockNode::start(3));
     let out = observe(&machine, &[&a.address, &b.address], &["--once", "-o", "json"]).output().unwrap();
