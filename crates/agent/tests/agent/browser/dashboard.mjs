@@ -1,13 +1,31 @@
 // Helpers for the tests of the operator's views.
 
 import assert from "node:assert/strict";
+import { after, afterEach } from "node:test";
 import { isDeepStrictEqual } from "node:util";
-import { until, violations } from "./browser.mjs";
+import { open, until, violations } from "./browser.mjs";
+import { agent, freePort, machine } from "./bruit.mjs";
 
 /** Text that runs a script if a page inserts it as markup. */
 export const MARKUP = "<img src=x onerror=alert(1)>";
 /** An upper bound for a page with one table of 50 rows and a details pane. */
 export const MAX_ELEMENTS = 2_500;
+
+/** Opens a browser and a runtime directory for the tests of a file. They and the agents are closed after the last test. */
+export async function fixture() {
+  const [browser, here, agents] = [await open(), machine(), []];
+  afterEach(() => browser.closePages());
+  after(async () => {
+    await browser.close();
+    await Promise.all(agents.map(({ stop }) => stop()));
+    here.clear();
+  });
+  async function startOn(port, name, ...args) {
+    agents.push(await agent(here, name, port, ...args));
+    return agents.at(-1);
+  }
+  return { browser, here, startOn, start: (name, ...args) => startOn(freePort(), name, ...args) };
+}
 
 /** Waits until `read` returns `expected`. */
 export function untilEqual(read, expected) {

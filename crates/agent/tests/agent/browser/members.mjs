@@ -1,36 +1,24 @@
 // The member table, the health checks and the connection banner of an agent's page.
 
 import assert from "node:assert/strict";
-import { after, afterEach, before, test } from "node:test";
-import { agent, command, demo, freePort, json, machine } from "./bruit.mjs";
-import { assertNoErrors, nodes, open, shot, until } from "./browser.mjs";
+import { before, test } from "node:test";
+import { command, demo, freePort, json } from "./bruit.mjs";
+import { assertNoErrors, nodes, shot, until } from "./browser.mjs";
 import {
-  assertPresentable, elementCount, focusedText, MARKUP, MAX_ELEMENTS, rowIds, tabTo, untilEqual, untilRows, untilText,
+  assertPresentable, elementCount, fixture, focusedText, MARKUP, MAX_ELEMENTS, rowIds, tabTo, untilEqual, untilRows, untilText,
 } from "./dashboard.mjs";
 
 const HOSTILE = `${MARKUP} a/b#c?d%2F&e`;
 const DETAILS = "#view-members .details";
 
-const agents = [];
-let here, browser, first;
-
-async function start(name, ...args) {
-  agents.push(await agent(here, name, freePort(), ...args));
-  return agents.at(-1);
-}
+const { browser, here, start } = await fixture();
+let first;
 
 before(async () => {
-  [here, browser] = [machine(), await open()];
   first = await start("web-2", "--tag", "role=web");
   const join = ["--join", json(here, "info", "--agent", "web-2").bound];
   await start("web-10", "--tag", "role=web", "--tag", "zone=b", ...join);
   await start("db", "--tag", "role=db", ...join);
-});
-afterEach(() => browser.closePages());
-after(async () => {
-  await browser?.close();
-  await Promise.all(agents.map(({ stop }) => stop()));
-  here?.clear();
 });
 
 test("the page opens on the members, and the URL holds the order, filter and selection", async () => {

@@ -1,30 +1,18 @@
 // The services view of an agent's page.
 
 import assert from "node:assert/strict";
-import { after, afterEach, before, test } from "node:test";
-import { agent, command, freePort, json, machine } from "./bruit.mjs";
-import { assertNoErrors, open, shot } from "./browser.mjs";
-import { assertPresentable, elementCount, MARKUP, MAX_ELEMENTS, rowIds, untilRows, untilText } from "./dashboard.mjs";
+import { before, test } from "node:test";
+import { command, freePort, json } from "./bruit.mjs";
+import { assertNoErrors, shot } from "./browser.mjs";
+import { assertPresentable, elementCount, fixture, MARKUP, MAX_ELEMENTS, rowIds, untilRows, untilText } from "./dashboard.mjs";
 
 const VIEW = "#view-services";
 
-const agents = [];
-let here, browser, first;
-
-async function start(name, ...args) {
-  agents.push(await agent(here, name, freePort(), ...args));
-  return agents.at(-1);
-}
+const { browser, here, start } = await fixture();
+let first;
 
 before(async () => {
-  [here, browser] = [machine(), await open()];
   first = await start("a");
-});
-afterEach(() => browser.closePages());
-after(async () => {
-  await browser?.close();
-  await Promise.all(agents.map(({ stop }) => stop()));
-  here?.clear();
 });
 
 test("the view follows registrations, failures and crashes", async () => {

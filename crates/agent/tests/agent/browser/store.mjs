@@ -2,33 +2,21 @@
 
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
-import { after, afterEach, before, test } from "node:test";
-import { agent, command, freePort, machine } from "./bruit.mjs";
-import { assertNoErrors, open, shot, until } from "./browser.mjs";
+import { before, test } from "node:test";
+import { command, freePort } from "./bruit.mjs";
+import { assertNoErrors, shot, until } from "./browser.mjs";
 import {
-  assertPresentable, elementCount, focusedText, MARKUP, MAX_ELEMENTS, rowIds, tabTo, untilEqual, untilRows, untilText,
+  assertPresentable, elementCount, fixture, focusedText, MARKUP, MAX_ELEMENTS, rowIds, tabTo, untilEqual, untilRows, untilText,
 } from "./dashboard.mjs";
 
 const DETAILS = "#view-kv .details";
 
-const agents = [];
-let here, browser, server;
-
-async function start(name, port, ...args) {
-  agents.push(await agent(here, name, port, ...args));
-  return agents.at(-1);
-}
+const { browser, here, start, startOn } = await fixture();
+let server;
 
 before(async () => {
-  [here, browser] = [machine(), await open()];
-  server = await start("a", freePort());
+  server = await start("a");
   command(here, "wait", "--ready", "--agent", "a");
-});
-afterEach(() => browser.closePages());
-after(async () => {
-  await browser?.close();
-  await Promise.all(agents.map(({ stop }) => stop()));
-  here?.clear();
 });
 
 async function write(...changes) {
@@ -196,7 +184,7 @@ test("binary and large values are shown in part, and survive an edit and a downl
 
 test("a read-only listener offers no edits", async () => {
   const port = freePort();
-  const remote = await start("remote", port, "--http", `0.0.0.0:${port}`);
+  const remote = await startOn(port, "remote", "--http", `0.0.0.0:${port}`);
   command(here, "kv", "put", "k", "visible", "--agent", "remote");
   const page = await browser.visit(url({ key: "k" }, remote));
   await untilText(page, DETAILS, /visible[^]*read-only/);
@@ -206,10 +194,10 @@ test("a read-only listener offers no edits", async () => {
 
 test("a store that is not synced is unavailable rather than empty", async () => {
   const seed = `127.0.0.1:${freePort()}`;
-  const page = await browser.visit(url({ key: "k" }, await start("new", freePort(), "--join", seed)));
+  const page = await browser.visit(url({ key: "k" }, await start("new", "--join", seed)));
   await untilText(page, "#view-kv", /discovering[^]*store is unavailable[^]*bruit kv merge --yes/);
   assert.doesNotMatch(await page.innerText("#view-kv"), /empty|0 keys|does not exist|New key/);
-  await start("seed", freePort(), "--bind", seed);
+  await start("seed", "--bind", seed);
   command(here, "kv", "put", "k", "arrived", "--agent", "seed");
   await untilText(page, DETAILS, /arrived/);
   await untilRows(page, ["k"]);
