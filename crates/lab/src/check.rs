@@ -72,14 +72,20 @@ impl Report {
 
 /// Runs a case and checks its invariants. A panic is reported as a violation.
 pub fn verify(case: &Case) -> Verdict {
-    enable_mutant(&case.mutant);
-    let result = catch_unwind(AssertUnwindSafe(|| Run::new(case).run_to_end()));
-    enable_mutant("");
+    let result = with_mutant(case, || catch_unwind(AssertUnwindSafe(|| Run::new(case).run_to_end())));
     result.unwrap_or_else(|panic| {
         let text = panic.downcast_ref::<String>().cloned();
         let message = text.or_else(|| panic.downcast_ref::<&str>().map(ToString::to_string)).unwrap_or_default();
         Verdict::panicked(message)
     })
+}
+
+/// Calls `run` with the mutant of `case` enabled, if it has one.
+pub(crate) fn with_mutant<T>(case: &Case, run: impl FnOnce() -> T) -> T {
+    enable_mutant(&case.mutant);
+    let result = run();
+    enable_mutant("");
+    result
 }
 
 #[cfg(feature = "mutants")]

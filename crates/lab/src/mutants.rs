@@ -72,14 +72,16 @@ pub struct Outcome {
     pub caught: Option<(Case, Violation)>,
 }
 
-/// Tests each mutant until it is caught, in at most `options.seeds` cases. Calls `progress` with each outcome.
+/// Tests each mutant until it is caught, in at most `options.seeds` cases, and returns the outcomes in the order of [`ALL`].
+/// Calls `progress` as each outcome becomes known.
 pub fn run(options: &Options, mut progress: impl FnMut(&Outcome)) -> Vec<Outcome> {
-    let test = |mutant: Mutant| {
-        let outcome = test_mutant(mutant, options);
-        progress(&outcome);
-        outcome
-    };
-    ALL.into_iter().map(test).collect()
+    // Most mutants are caught by their first case, so the threads share the mutants rather than the cases of one.
+    let test = |index| test_mutant(ALL[index as usize], options);
+    let outcomes = runner::each(0..ALL.len() as u64, options.threads, test, |_, outcome| {
+        progress(outcome);
+        true
+    });
+    outcomes.into_iter().map(|(_, outcome)| outcome).collect()
 }
 
 /// Returns a case in which a wiped node loses its bootstrap source, at a time that depends on the seed, and a new node then
@@ -111,6 +113,26 @@ fn interrupted_bootstrap(seed: u64) -> Case {
         end_ms: 170_000,
         mutant: String::new(),
         script: script.map(|(at_ms, act)| Entry { at_ms, act }).into(),
+    }
+}
+
+/// Returns a case in which a new node is cut off from all seeds for long enough to create a database. One random case in
+/// some hundreds has such a node.
+fn isolated_newcomer(seed: u64) -> Case {
+    let start = |node| Act::Start { node, wipe: false, moved: false };
+    let script = [
+        (0, start(0)),
+        (0, start(1)),
+        (10_000, Act::Write { node: 0, key: 0, keys: 4, bytes: Some(100), ttl_ms: 0, if_last: false, disks: 0 }),
+        (12_000, Act::Cut { side: vec![2] }),
+        (12_000, start(2)),
+    ];
+    Case {
+        links: Links::default(),
+        calm_ms: 60_000,
+        end_ms: 210_000,
+        script: script.map(|(at_ms, act)| Entry { at_ms, act }).into(),
+        ..interrupted_bootstrap(seed)
     }
 }
 
@@ -146,6 +168,7 @@ pub fn quick_restarts(seed: u64) -> Case {
 fn test_mutant(mutant: Mutant, options: &Options) -> Outcome {
     let generate = match mutant.expected_invariants[0] {
         _ if mutant.name == "whole by one that is not" => interrupted_bootstrap,
+        _ if mutant.name == "new node ignores unreachable members" => isolated_newcomer,
         D5 | S1 => quick_restarts,
         O1 => swarm::generate_partial,
         R2 => swarm::generate_ring,
@@ -155,10 +178,11 @@ fn test_mutant(mutant: Mutant, options: &Options) -> Outcome {
     let seeds = options.first_seed..options.first_seed.saturating_add(options.seeds);
     // A case that also fails without the mutant does not count as catching it.
     let passes_unmutated = |seed| verify(&generate(seed)).violation.is_none();
-    let run_case = |seed| verify(&mutated(seed)).violation.filter(|_| passes_unmutated(seed));
-    let violations = runner::each(seeds, options.threads, run_case, |_, violation| violation.is_none());
-    let cases = violations.len() as u64;
-    let first = violations.into_iter().find_map(|(seed, violation)| Some((seed, violation?)));
+    let mut cases = 0;
+    let first = seeds.into_iter().find_map(|seed| {
+        cases += 1;
+        Some((seed, verify(&mutated(seed)).violation.filter(|_| passes_unmutated(seed))?))
+    });
     let caught = first.map(|(seed, violation)| shrink::smallest(mutated(seed), violation, options.effort));
     Outcome { mutant, cases, caught }
 }

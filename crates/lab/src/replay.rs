@@ -1,7 +1,7 @@
 //! Replays a case and prints its trace: `bruit lab replay`.
 
 use crate::case::Case;
-use crate::check::{Run, Violation};
+use crate::check::{Run, Violation, with_mutant};
 use bruit_sim::sort_by_key;
 use std::io::{self, Write};
 use std::time::Duration;
@@ -22,6 +22,10 @@ pub struct Options {
 /// # Errors
 /// Returns any error from writing to `out`.
 pub fn run(case: &Case, options: Options, out: &mut dyn Write) -> io::Result<Option<Violation>> {
+    with_mutant(case, || write_trace(case, options, out))
+}
+
+fn write_trace(case: &Case, options: Options, out: &mut dyn Write) -> io::Result<Option<Violation>> {
     let mut run = Run::new(case);
     run.log = Some(Vec::new());
     run.world.record(options.packets);

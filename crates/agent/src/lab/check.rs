@@ -96,11 +96,10 @@ fn mutants(options: &CheckOptions, format: Format) -> Result<ExitCode> {
 
     /// Each mutant must be caught within this many cases.
     const MAX_CASES: u64 = 500;
-    /// These cases are never replayed, so they need little minimisation.
-    const SHRINK_ATTEMPTS: u32 = 4;
 
     let bar = progress(ALL.len() as u64, "mutants");
-    let setup = Options { seeds: MAX_CASES, first_seed: options.seed, threads: output::threads(), effort: SHRINK_ATTEMPTS };
+    // The cases are not saved, so they are not minimised.
+    let setup = Options { seeds: MAX_CASES, first_seed: options.seed, threads: output::threads(), effort: 0 };
     // A mutant may panic. That counts as being caught, and is reported with its outcome.
     std::panic::set_hook(Box::new(|_| {}));
     let show = |Outcome { mutant, cases, caught }: &Outcome| {
@@ -113,11 +112,9 @@ fn mutants(options: &CheckOptions, format: Format) -> Result<ExitCode> {
             }
         }
     };
-    let outcomes = run(&setup, |outcome| {
-        bar.inc(1);
-        bar.suspend(|| show(outcome));
-    });
+    let outcomes = run(&setup, |_| bar.inc(1));
     bar.finish_and_clear();
+    outcomes.iter().for_each(show);
     let survivors: Vec<&str> = outcomes.iter().filter(|o| o.caught.is_none()).map(|o| o.mutant.name).collect();
     anyhow::ensure!(survivors.is_empty(), "{} mutants survived: {}", survivors.len(), survivors.join(", "));
     Ok(ExitCode::SUCCESS)

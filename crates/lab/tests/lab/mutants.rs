@@ -4,7 +4,7 @@
 use bruit_lab::case::Case;
 use bruit_lab::case::{Act, Dissemination, Entry};
 use bruit_lab::check::verify;
-use bruit_lab::swarm;
+use bruit_lab::{replay, swarm};
 
 /// An event is sent to a partitioned node, which never receives it.
 #[test]
@@ -22,6 +22,13 @@ fn false_delivery_report_is_caught() {
     let violation = verify(&case("told counts as covered")).violation;
     assert_eq!(violation.map(|violation| violation.invariant), Some(bruit_lab::check::Invariant::D4));
     assert_eq!(verify(&case("")).violation, None);
+}
+
+#[test]
+fn replay_enables_the_mutant_of_its_case() {
+    let case = Case { mutant: "restarted process reuses its generation".into(), ..bruit_lab::mutants::quick_restarts(1) };
+    let replayed = replay::run(&case, replay::Options::default(), &mut std::io::sink()).unwrap();
+    assert!(replayed.is_some() && replayed == verify(&case).violation, "{replayed:?}");
 }
 
 #[test]
