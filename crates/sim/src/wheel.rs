@@ -151,7 +151,7 @@ impl<T> Wheel<T> {
         out.clear();
         let last = end / self.width;
         self.promote_far(last);
-        let Some(bucket) = self.next_busy().filter(|b| *b < last) else {
+        let Some(bucket) = self.next_busy(last) else {
             self.cursor = self.cursor.max(last);
             return None;
         };
@@ -207,12 +207,14 @@ impl<T> Wheel<T> {
         }
     }
 
-    /// Returns the first non-empty bucket of the wheel at or after the cursor.
-    fn next_busy(&self) -> Option<u64> {
+    /// Returns the first non-empty bucket of the wheel at or after the cursor and before `end`.
+    fn next_busy(&self, end: u64) -> Option<u64> {
         let start = (self.cursor % SLOTS as u64) as usize;
         let words = self.busy.len();
+        // The engines ask for one bucket at a time, and most buckets of a small cluster are empty.
+        let last_word = (end.saturating_sub(self.cursor) / 64 + 1).min(words as u64) as usize;
         // The cursor's word is scanned twice: first the bits from the cursor on, and finally those before it.
-        for i in 0..=words {
+        for i in 0..=last_word {
             let word = (start / 64 + i) % words;
             let mask = match i {
                 0 => !0 << (start % 64),
@@ -223,7 +225,7 @@ impl<T> Wheel<T> {
             if bits != 0 {
                 let slot = word * 64 + bits.trailing_zeros() as usize;
                 let ahead = (slot + SLOTS - start) % SLOTS;
-                return Some(self.cursor + ahead as u64);
+                return Some(self.cursor + ahead as u64).filter(|bucket| *bucket < end);
             }
         }
         None
