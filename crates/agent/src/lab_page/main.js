@@ -16,6 +16,8 @@ import { Transport } from "./transport.js";
 
 const meter = new Meter();
 const playhead = new Playhead();
+/** Whether an animation frame has been requested. A page on which nothing moves or loads requests none. */
+let isFrameRequested = false;
 let settings = parseQuery(location.search);
 /** @type {Pane[]} */
 const panes = [];
@@ -36,6 +38,7 @@ const presetLinks = PRESETS.map(({ name, title }) => h("a", { href: `?preset=${n
 function save(changes) {
   settings = withChanges(settings, changes);
   history.replaceState(null, "", formatQuery(settings));
+  requestFrame();
 }
 
 /** Opens a preset without reloading the page, which keeps the keyboard focus. @param {MouseEvent} event */
@@ -64,13 +67,20 @@ function showSettings() {
   controls.show(settings);
   const wanted = setups(settings);
   while (panes.length > wanted.length) panes.pop()?.close();
-  while (panes.length < wanted.length) panes.push(new Pane(transport, meter));
+  while (panes.length < wanted.length) panes.push(new Pane(transport, meter, requestFrame));
   byId("panes").append(...panes.map((pane) => pane.element).filter((element) => !element.isConnected));
   wanted.forEach((setup, i) => panes[i].show(setup, runUrl(settings, setup), settings.topology === "file" ? edgeFile : null));
+  requestFrame();
+}
+
+function requestFrame() {
+  if (!isFrameRequested) requestAnimationFrame(draw);
+  isFrameRequested = true;
 }
 
 /** @param {number} frame The timestamp of the animation frame. */
 function draw(frame) {
+  isFrameRequested = false;
   meter.spend(() => {
     const traces = panes.flatMap(({ trace }) => trace ?? []);
     const end = Math.max(0, ...traces.map((trace) => trace.end));
@@ -82,9 +92,9 @@ function draw(frame) {
     // A message counts as delivered one microsecond after its arrival.
     transport.draw(end, panes[0].trace?.deliveries.map(({ at }) => at + 1) ?? [], faultTimes(settings));
     showStatus(loading.length > 0);
+    if (loading.length > 0 || (playhead.playing && playhead.at < end)) requestFrame();
   });
   meter.frame();
-  requestAnimationFrame(draw);
 }
 
 /** @param {boolean} isLoading */
@@ -98,10 +108,15 @@ function showStatus(isLoading) {
   say(byId("summary"), errors.size > 0 ? "not run" : `${nodes} nodes, seed ${settings.seed || 1}${isLoading ? ", running" : ""}`);
 }
 
-const invalidate = () => panes.forEach((pane) => pane.invalidate());
+function invalidate() {
+  for (const pane of panes) pane.invalidate();
+  requestFrame();
+}
+
 byId("presets").append(...presetLinks);
 window.addEventListener("popstate", openLocation);
 window.addEventListener("resize", invalidate);
+// The timeline and the speed are not updated while they have the focus.
+window.addEventListener("focusout", requestFrame);
 startTheme(invalidate);
 openLocation();
-requestAnimationFrame(draw);

@@ -43,12 +43,19 @@ export class Pane {
   #chart;
   #transport;
   #meter;
+  #sizes;
 
-  /** @param {Transport} transport @param {Meter} meter */
-  constructor(transport, meter) {
+  /**
+   * @param {Transport} transport
+   * @param {Meter} meter
+   * @param {() => void} onResize Called when the pane must be drawn again at another size.
+   */
+  constructor(transport, meter, onResize) {
     this.#transport = transport;
     this.#meter = meter;
     this.#chart = new Chart((at) => transport.seek(at));
+    this.#sizes = new ResizeObserver(onResize);
+    for (const { element } of [this.#stage, this.#chart]) this.#sizes.observe(element);
     const header = h("header", { class: "head" }, this.#title, this.#hash);
     const parts = [header, this.#legend.element, this.#picture, this.#outcome, this.#chart.element, this.#command];
     this.element = h("section", { class: "pane" }, ...parts);
@@ -99,6 +106,7 @@ export class Pane {
   /** Stops the run and removes the pane. */
   close() {
     this.#abort.abort();
+    this.#sizes.disconnect();
     this.element.remove();
   }
 

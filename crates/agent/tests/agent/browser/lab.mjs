@@ -5,8 +5,8 @@ import { copyFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, afterEach, before, test } from "node:test";
 import { jsonLines, lab } from "./bruit.mjs";
-import { FOLDER, open, PHONE, assertNoErrors, SCREEN, shot, until, violations } from "./browser.mjs";
-import { press, waitForRuns } from "./lab_helpers.mjs";
+import { FOLDER, frames, open, PHONE, assertNoErrors, SCREEN, shot, until, violations } from "./browser.mjs";
+import { nextFrame, press, waitForRuns } from "./lab_helpers.mjs";
 
 let running, browser;
 before(async () => {
@@ -87,6 +87,17 @@ test("stepping back and forth, or seeking to a time, restores the same state", a
   for (const at of ["4000000", "17500000", "11000000"]) await range.fill(at);
   await until(async () => (await shown(page))[0][0] === 11, "cycle 11");
   assert.deepEqual([await shown(page), await facts()], [before, factsBefore]);
+  assertNoErrors(page);
+});
+
+test("a paused page draws no frames, but follows a change of its size", async () => {
+  const page = await ready(CASES[0][1]);
+  const drawnFrames = async () => (await nextFrame(page), (await frames(page)).length);
+  await until(async () => (await drawnFrames()) === (await drawnFrames()), "the page keeps drawing");
+  const canvasWidth = () => page.locator(".field-of-nodes canvas").first().evaluate(({ width }) => width);
+  const before = await canvasWidth();
+  await page.locator(".pane").evaluate((pane) => (pane.style.width = "300px"));
+  await until(async () => (await canvasWidth()) < before, "the picture keeps its size");
   assertNoErrors(page);
 });
 
