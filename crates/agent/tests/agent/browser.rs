@@ -1,4 +1,4 @@
-//! Tests of the web pages in Debian's Chromium, driven by Playwright, and a TypeScript check of their scripts.
+//! Tests of the web pages in Debian's Chromium, driven by Playwright, and the type check and lints of their scripts.
 //!
 //! With `BRUIT_TEST_INSTALL=1` the first run installs Chromium and Node with apt, and the locked npm packages into
 //! `target/page`, which also receives the screenshots. `UPDATE_PAGE=1` updates the pictures in `docs/`.
@@ -67,6 +67,16 @@ fn page_scripts_pass_type_check() {
     let Some(installed) = tools::installed() else { return };
     let compiler = installed.join("node_modules/.bin/tsc");
     assert_succeeds(Command::new(compiler).args(["--project", &format!("{TEST_DIR}/tsconfig.json")]));
+}
+
+#[test]
+fn page_scripts_and_their_tests_pass_eslint() {
+    let Some(installed) = tools::installed() else { return };
+    let config = installed.join("eslint.config.mjs");
+    std::fs::copy(Path::new(TEST_DIR).join("eslint.config.mjs"), &config).expect("the configuration");
+    let mut eslint = Command::new(installed.join("node_modules/.bin/eslint"));
+    eslint.arg("--config").arg(config).args(["observer/src/page", "agent/src/lab_page", "agent/tests/agent/browser"]);
+    assert_succeeds(eslint.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/..")));
 }
 
 #[test]

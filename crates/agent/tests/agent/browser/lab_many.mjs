@@ -1,6 +1,5 @@
 // Plays a rumor among 10,000 nodes to the end.
 
-import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { lab } from "./bruit.mjs";
 import { cost, frames, open, assertNoErrors, shot, until } from "./browser.mjs";

@@ -1,6 +1,5 @@
 // Rendering under load: 200 observed nodes, packets at the server's maximum rate, events and deaths.
 
-import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { demo } from "./bruit.mjs";
 import { cost, frames, nodes, open, assertNoErrors, shot, until } from "./browser.mjs";
