@@ -3,13 +3,12 @@
 
 use crate::debian::{have, run, skipped};
 use crate::machine::{Machine, assert_exit, text};
-use crate::share::low_priority;
 use std::process::Command;
 
 const BUILD: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../contrib/debian/build");
 const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/agent/package");
 
-/// One test, because building the package takes several seconds.
+/// One test, because building the package takes several seconds. At low priority it would finish long after all other tests.
 #[test]
 fn package_passes_lintian_installs_runs_and_uninstalls() {
     if let Err(why) = have(&[
@@ -22,7 +21,7 @@ fn package_passes_lintian_installs_runs_and_uninstalls() {
         return skipped("the Debian package", &why);
     }
     let machine = Machine::new();
-    let mut build = low_priority(BUILD);
+    let mut build = Command::new(BUILD);
     build.args(["--binary", env!("CARGO_BIN_EXE_bruit"), "--out", &machine.path("with space")]).env("CARGO_NET_OFFLINE", "true");
     // The default, xz, would take a minute for an unoptimised binary.
     build.env("DPKG_DEB_COMPRESSOR_TYPE", "gzip").env("DPKG_DEB_COMPRESSOR_LEVEL", "1");
@@ -41,7 +40,7 @@ fn package_passes_lintian_installs_runs_and_uninstalls() {
         Err(why) => skipped("installing the Debian package", &why),
     }
 
-    let lintian = low_priority("lintian").args(["--allow-root", "--fail-on", "error,warning", package]).output();
+    let lintian = Command::new("lintian").args(["--allow-root", "--fail-on", "error,warning", package]).output();
     assert_exit(&lintian.expect("lintian runs"), 0);
 }
 

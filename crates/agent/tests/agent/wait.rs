@@ -5,21 +5,25 @@ use std::time::{Duration, Instant};
 
 /// Far longer than any step takes on a loaded machine. It only turns a hang into a failure.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
-/// The pause between two polls, which leaves the processor to the agents and to other tests.
-const INTERVAL: Duration = Duration::from_millis(50);
+/// The pause between two polls is a quarter of the time waited so far, within these bounds. Most polls start a process, and would
+/// otherwise take the processor from the agents that they wait for.
+const MIN_PAUSE: Duration = Duration::from_millis(50);
+const MAX_PAUSE: Duration = Duration::from_millis(400);
 
 /// Paces a polling loop and ends it after [`TIMEOUT`].
-pub(crate) struct Deadline(Instant);
+pub(crate) struct Deadline {
+    start: Instant,
+}
 
 impl Deadline {
     pub(crate) fn new() -> Deadline {
-        Deadline(Instant::now() + TIMEOUT)
+        Deadline { start: Instant::now() }
     }
 
     /// Fails with `state` if the time is up.
     #[track_caller]
     pub(crate) fn check(&self, state: impl std::fmt::Display) {
-        assert!(Instant::now() < self.0, "timed out after {TIMEOUT:?}: {state}");
+        assert!(self.start.elapsed() < TIMEOUT, "timed out after {TIMEOUT:?}: {state}");
     }
 
     /// As [`check`](Deadline::check), then pauses until the next poll.
@@ -27,7 +31,7 @@ impl Deadline {
     #[expect(clippy::disallowed_methods, reason = "a pause between polls, not a guess at how long something takes")]
     pub(crate) fn pause(&self, state: impl std::fmt::Display) {
         self.check(state);
-        std::thread::sleep(INTERVAL);
+        std::thread::sleep((self.start.elapsed() / 4).clamp(MIN_PAUSE, MAX_PAUSE));
     }
 }
 

@@ -2,7 +2,7 @@
 
 use crate::wait::TIMEOUT;
 use bruit::{CallError, Coverage, Event, Filter, Membership, Node, StateConfig};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -30,6 +30,18 @@ async fn has_neighbours(node: &Node) -> bool {
     node.view().await.unwrap().is_some_and(|view| !view.neighbours.is_empty())
 }
 
+/// Returns whether the active views, followed from `origin`, lead to exactly the nodes of `survivors`.
+async fn is_repaired(origin: &Node, survivors: &[Node]) -> bool {
+    let (mut reached, mut pending) = (BTreeSet::from([origin.name().to_owned()]), vec![origin]);
+    while let Some(node) = pending.pop() {
+        for neighbour in node.view().await.unwrap().unwrap().neighbours {
+            let Some(next) = survivors.iter().find(|node| node.name() == neighbour.name()) else { return false };
+            pending.extend(reached.insert(next.name().to_owned()).then_some(next));
+        }
+    }
+    reached.len() == survivors.len()
+}
+
 #[tokio::test]
 async fn event_reaches_all_survivors_after_half_of_200_nodes_fail() {
     let first = node("n0", Membership::Partial, &[]).await;
@@ -44,9 +56,7 @@ async fn event_reaches_all_survivors_after_half_of_200_nodes_fail() {
     assert!(view.neighbours.len() <= 5 && view.reserve.len() > 5 && view.full.is_none(), "{view:?}");
     assert!(nodes[7].members().await.unwrap().iter().filter(|m| m.is_live()).count() <= 6);
     drop(nodes.split_off(100));
-    // Give the survivors time to replace their lost neighbours.
-    sleep(Duration::from_secs(10)).await;
-    until(&nodes, "neighbours again", has_neighbours).await;
+    until(&nodes[3..4], "the survivors have replaced their lost neighbours", async |node| is_repaired(node, &nodes).await).await;
     let waited = nodes[3].event_wait(Filter::all(), "deploy", "v1", Coverage::Count(100), TIMEOUT).await.unwrap();
     assert!(waited.met && waited.covered == 100 && waited.missing.is_none(), "{waited:?}");
 }

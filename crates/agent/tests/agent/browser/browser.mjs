@@ -1,6 +1,7 @@
 // Helpers for Chromium. Each page records its console errors.
 
 import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { join } from "node:path";
 import { TIMEOUT_MS } from "./bruit.mjs";
@@ -31,6 +32,8 @@ function isFault(message) {
 }
 
 const FRAME_INTERVAL_MS = 150;
+/** The bounds of the pause between two polls, which is a quarter of the time waited so far. */
+const [MIN_PAUSE_MS, MAX_PAUSE_MS] = [50, 400];
 
 export const SCREEN = { width: 1280, height: 800 };
 export const PHONE = { width: 360, height: 740 };
@@ -80,10 +83,11 @@ export async function nodes(page, count, status) {
 
 /** Polls until the condition holds. On timeout, fails with `missing`, a string or a function that returns one. */
 export async function until(condition, missing) {
-  const end = Date.now() + TIMEOUT_MS;
+  const start = Date.now();
   while (!(await condition())) {
-    assert.ok(Date.now() < end, `timed out after ${TIMEOUT_MS} ms: ${typeof missing === "function" ? await missing() : missing}`);
-    await new Promise((next) => setTimeout(next, 50));
+    const waited = Date.now() - start;
+    if (waited > TIMEOUT_MS) assert.fail(`timed out: ${typeof missing === "function" ? await missing() : missing}`);
+    await new Promise((next) => setTimeout(next, Math.min(Math.max(waited / 4, MIN_PAUSE_MS), MAX_PAUSE_MS)));
   }
 }
 
@@ -103,8 +107,10 @@ const SERIOUS = ["serious", "critical"];
 
 /** Returns the serious and critical violations that axe-core finds, as strings. */
 export async function violations(page) {
-  await page.evaluate(installed("axe-core").source);
-  const { violations } = await page.evaluate(() => axe.run(document));
+  const isLoaded = await page.evaluate(() => "axe" in window);
+  if (!isLoaded) await page.evaluate(readFileSync(installed.resolve("axe-core/axe.min.js"), "utf8"));
+  // Describing the checks that passed, and copying them out of the page, would take longer than the checks.
+  const violations = await page.evaluate(async () => (await axe.run(document, { resultTypes: ["violations"] })).violations);
   return violations
     .filter(({ impact }) => SERIOUS.includes(impact))
     .flatMap(({ id, help, nodes }) => nodes.map(({ target, any }) => `${id} (${help}): ${target} ${any[0]?.message ?? ""}`));
