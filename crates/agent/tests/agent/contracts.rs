@@ -52,7 +52,7 @@ const EXAMPLES: &[(&str, &str)] = &[
     ("bench lab", "--protocol swim --nodes 2 --span 1s"),
     ("bench state", "--virtual --nodes 2"),
     ("bench kv", "--entries 1000"),
-    ("bench overlay", "--virtual --nodes 10"),
+    ("bench overlay", "--virtual --nodes 10 --settle 1"),
     ("bench events", "--agents 2 --rate 10 --for 100ms"),
     ("lab check", "--seeds 1"),
     ("lab replay", "runs.csv --run 0"),

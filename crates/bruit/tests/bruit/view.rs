@@ -92,7 +92,7 @@ async fn partial_node_reports_a_seed_with_full_membership() {
     assert_eq!(full.members().await.unwrap().len(), 1);
 }
 
-/// Does rolling restarts from `full` through `both` to `partial` and back, while an event is sent every 100 ms.
+/// Does rolling restarts from `full` through `both` to `partial` and back, while an event is sent every 50 ms.
 #[tokio::test]
 async fn running_cluster_switches_membership_mode() {
     const N: usize = 6;
@@ -126,7 +126,7 @@ async fn running_cluster_switches_membership_mode() {
             nodes[i] = start(i, membership, seeds).await;
             subscriptions[i] = nodes[i].events();
             for _ in 0..10 {
-                sleep(Duration::from_millis(100)).await;
+                sleep(Duration::from_millis(50)).await;
                 sent.push(format!("{membership:?}-{i}-{}", sent.len()));
                 nodes[other].event(sent.last().unwrap(), "").await.unwrap();
             }
