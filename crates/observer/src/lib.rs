@@ -189,9 +189,12 @@ impl Observed {
         let watched = all.get(&watched::Name::of(name)).ok_or_else(|| {
             Problem::new(StatusCode::NOT_FOUND, "unknown-node", format!("node {name:?} is not watched by this process"))
         })?;
-        let not_running =
-            || Problem::new(StatusCode::CONFLICT, "not-running", format!("{name} is {}", watched.run_state.as_str()));
-        watched.queryable().cloned().ok_or_else(not_running)
+        watched.queryable().cloned().ok_or_else(|| not_running(name, watched.run_state))
+    }
+
+    /// Returns the problem of a request during which node `name` stopped. The server is unavailable only if that is its own node.
+    fn stopped_meanwhile(&self, name: &str, stopped: bruit::Stopped) -> Problem {
+        if self.local_name.as_deref() == Some(name) { stopped.into() } else { not_running(name, RunState::Stopped) }
     }
 
     /// Returns how far the event with this id has spread among the watched nodes.
@@ -237,6 +240,10 @@ impl Observed {
     pub fn open_streams(&self) -> usize {
         self.streams.0 - self.streams.1.available_permits()
     }
+}
+
+fn not_running(name: &str, run_state: RunState) -> Problem {
+    Problem::new(StatusCode::CONFLICT, "not-running", format!("{name} is {}", run_state.as_str()))
 }
 
 /// Locks `mutex`, ignoring poisoning: a panic cannot leave any of the guarded values half updated.

@@ -7,7 +7,7 @@ use axum::extract::State;
 use axum::{Extension, Json};
 use bruit::proto::{Protocol, Time};
 use bruit::stacks::beside;
-use bruit::{Full, Node, PeerId, Record, Status};
+use bruit::{Full, Node, PeerId, Record, Status, Stopped};
 use bruit_api::access::Scope;
 use bruit_api::observer::{self as api, NodeDetails, Picture, PictureNode, Timer};
 use bruit_http::{Caller, JsonResult, Path};
@@ -154,13 +154,17 @@ pub(super) async fn node(
         observer.lease(&name);
         packets = packets::recent_decoded(&node).await;
     }
+    details(&node, name.clone(), packets).await.map(Json).map_err(|stopped| observer.stopped_meanwhile(&name, stopped))
+}
+
+async fn details(node: &Node, name: String, packets: Vec<api::Packet>) -> Result<NodeDetails, Stopped> {
     let (members, now) = (node.members().await?, node.now());
     let mut view: Vec<_> = members.iter().map(|m| convert::member(m, now)).collect();
     view.sort_by(|a, b| a.name.cmp(&b.name));
     let (health, queue) = node.handle().inspect(|full| (full.swim().health(), store_sizes(full))).await?;
     let timers = node.handle().timers().await?;
     let timers = timers.iter().map(|(name, left)| Timer { name: timer_name(name), in_ms: left.as_millis() as u64 }).collect();
-    Ok(Json(NodeDetails { name, health, view, timers, queue, packets }))
+    Ok(NodeDetails { name, health, view, timers, queue, packets })
 }
 
 /// Returns the number of events, history entries and endpoints that the node stores.

@@ -118,6 +118,20 @@ fn run_state(picture: &Value, name: &str) -> String {
 }
 
 #[test]
+fn a_node_that_is_killed_during_a_request_is_reported_as_not_running() {
+    let demo = Demo::start(3);
+    for _ in 0..10 {
+        let polls = [(); 8].map(|()| demo.open("GET /v1/nodes/n2", ""));
+        assert_eq!(demo.post("kill", json!({ "node": "n2" })), 200);
+        for poll in polls {
+            let status = BufReader::new(poll).lines().next().expect("a response").expect("UTF-8 text");
+            assert!(["HTTP/1.1 200 OK", "HTTP/1.1 409 Conflict"].contains(&status.as_str()), "{status}");
+        }
+        assert_eq!(demo.post("restart", json!({ "node": "n2" })), 200);
+    }
+}
+
+#[test]
 fn page_is_restricted_to_its_own_origin() {
     let demo = Demo::start(3);
     let (head, body) = demo.raw("GET", "/", "");
