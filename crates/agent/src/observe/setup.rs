@@ -3,7 +3,7 @@
 use crate::cli::{CassandraOptions, ObserveOptions, SerfPoolOptions, Target};
 use crate::files::UnusableFile;
 use crate::output::usage_error;
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result, anyhow, ensure};
 use bruit_daemon::settings::read_text;
 use bruit_interop::cassandra::{self, Exchange, TlsFiles};
 use bruit_interop::{MAX_NODES, serf};
@@ -103,7 +103,9 @@ impl SerfCredentials {
 }
 
 fn read_yaml(path: &Path, options: &CassandraOptions) -> Result<(cassandra::Config, Vec<String>)> {
-    let yaml = cassandra::Yaml::parse(&read_text(path)?)?;
+    let text = read_text(path)?;
+    ensure!(!text.contains(|c: char| c.is_control() && !c.is_whitespace()), "it is not a text file");
+    let yaml = cassandra::Yaml::parse(&text)?;
     if yaml.requires_tls && options.tls_cert.is_none() {
         return Err(anyhow!("it enables internode encryption: add --tls-cert, --tls-key and --tls-ca"));
     }

@@ -53,13 +53,17 @@ fn nodes_that_agree_exit_0() {
 }
 
 #[test]
-fn a_yaml_file_in_utf_16_is_read() {
+fn a_yaml_file_may_be_utf_16_but_not_binary() {
     let (machine, node) = (Machine::new(), MockNode::start(2));
     let (host, port) = node.address.split_once(':').unwrap();
     let yaml = format!("\u{feff}cluster_name: test\r\nlisten_address: {host}\r\nstorage_port: {port}\r\n");
     let file = machine.path("cassandra.yaml");
     fs::write(&file, yaml.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>()).unwrap();
     assert_exit(&machine.bruit(&["observe", &file, "--once", "--nodes", "1"]), 0);
+    fs::write(&file, b"\x1f\x8b\x08 compressed").unwrap();
+    let out = machine.bruit(&["observe", &file, "--once"]);
+    assert_exit(&out, 78);
+    assert!(text(&out.stderr).contains("it is not a text file"), "{out:?}");
 }
 
 #[test]
