@@ -35,7 +35,7 @@ export async function load(url, request, meter, onStart) {
     }
     return trace?.outcome ? "" : "the run ended unexpectedly";
   } catch {
-    return request.signal.aborted ? "" : "cannot reach the server";
+    return request.signal.aborted ? "" : "cannot reach the server: start it, and reload this page";
   }
 }
 

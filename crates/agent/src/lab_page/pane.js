@@ -135,8 +135,9 @@ export class Pane {
     this.#story?.draw(trace, at);
     this.#stage.draw({ trace, view, snapshot, byInfection: settings.layout === "infection", cut: faultTimes(settings).cut });
     const chart = settings.chart === "states" || settings.chart === "messages" ? settings.chart : view.chart;
-    // Logistic growth assumes that every informed node contacts random peers.
-    const isLogistic = view.name === "epidemic" && !trace.topology && !protocolOf(this.#setup).sendLoop;
+    // Logistic growth assumes a fixed population, in which every informed node contacts random peers.
+    const hasChurn = parseFloat(settings.churn) > 0;
+    const isLogistic = view.name === "epidemic" && !hasChurn && !trace.topology && !protocolOf(this.#setup).sendLoop;
     this.#chart.draw(trace, { chart, isLogistic }, at, scale);
   }
 }

@@ -70,8 +70,9 @@ export class Transport {
     this.#onChange();
   }
 
-  /** Pauses or plays. At the end of the runs, it plays them from the start. */
+  /** Pauses or plays. At the end of the runs, it plays them from the start. Without a run, it does nothing. */
   #toggle() {
+    if (this.#end === 0) return;
     const playhead = this.#playhead;
     const hasEnded = playhead.at >= this.#end;
     if (hasEnded) playhead.at = 0;

@@ -189,9 +189,11 @@ test("an unknown preset is reported as text", async () => {
 });
 
 test("an invalid setting is reported, and no run is shown", async () => {
-  const page = await browser.visit(address({ setup: "rumor:k=0" }));
+  const page = await browser.visit(address({ setup: "rumor:k=0", at: "3" }));
   await until(async () => /k must be from 1 to 1000/.test(await page.locator("#banner").textContent()), "the banner");
   assert.equal(await page.locator(".outcome").textContent(), "");
+  await press(page, " ");
+  assert.match(page.url(), /at=3/, "play without a run keeps the position");
   const answer = await fetch(`${running.page}/v1/lab/run?nodes=1`);
   assert.equal(answer.status, 400);
   assert.equal((await answer.json()).detail, "nodes: must be from 2 to 100000");
