@@ -80,6 +80,10 @@ async fn three_nodes(dir: &Dir) -> [Node; 3] {
     for node in &nodes {
         until("all members are alive", || async { alive(node).await == 3 }).await;
         until("both joins are recorded", || async { names(node).await.len() == 2 }).await;
+        // An entry from a peer is listed before it is on disk.
+        let is_persisted =
+            || async { node.handle().inspect(|full| full.history().is_quiet()).await.expect("the node is running") };
+        until("the history is persisted", is_persisted).await;
     }
     nodes
 }
