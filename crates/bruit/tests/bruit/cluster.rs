@@ -1,5 +1,6 @@
 //! Membership and events of the default stack, on real sockets.
 
+use crate::ports;
 use crate::wait::{TIMEOUT, restart};
 use bruit::{CallError, Coverage, Event, Events, Filter, JoinError, Member, Node, StartError, Status};
 use std::time::Duration;
@@ -74,7 +75,7 @@ async fn seeds_are_joined_in_the_background_and_may_include_the_node_itself() {
 async fn join_result_covers_exactly_the_given_seeds() {
     let (a, b) = (start("a").await, start("b").await);
     join(&b, &a).await;
-    let unreachable: Vec<String> = (0..8).map(|_| free_port()).collect();
+    let unreachable: Vec<String> = (0..8).map(|_| ports::address()).collect();
     for _ in 0..4 {
         let failed = timeout(TIMEOUT, b.join(&unreachable)).await.expect("timed out").expect_err("no seed is listening");
         assert!(unreachable.iter().all(|at| failed.to_string().contains(&format!("{at} (refused)"))), "{failed}");
@@ -96,7 +97,7 @@ async fn join_fails_on_a_leaving_node() {
 
 #[tokio::test]
 async fn failed_seeds_are_reported_with_name_and_address() {
-    let at = free_port();
+    let at = ports::address();
     let port = at.rsplit(':').next().unwrap();
     let (seed, lost) = (format!("localhost:{port}"), format!("no.such.host.invalid:{port}"));
     let node = Node::bind("127.0.0.1:0").name("a").seeds([&seed, &lost]).start().await.unwrap();
@@ -112,12 +113,6 @@ async fn failed_seeds_are_reported_with_name_and_address() {
     }
     let contact = node.contact(contact.unwrap()).await.unwrap().expect("known");
     assert_eq!((contact.address.port().to_string().as_str(), contact.seed.as_deref()), (port, Some(&*seed)));
-}
-
-/// Returns an address with no listener.
-fn free_port() -> String {
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    listener.local_addr().unwrap().to_string()
 }
 
 /// A ping returns the round-trip time of a live member, and `None` for a stopped one.

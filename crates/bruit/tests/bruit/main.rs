@@ -16,6 +16,7 @@ mod kv;
 mod kv_api;
 mod live;
 mod multicast;
+mod ports;
 mod programs;
 mod query;
 mod ring;
