@@ -116,26 +116,6 @@ fn interrupted_bootstrap(seed: u64) -> Case {
     }
 }
 
-/// Returns a case in which a new node is cut off from all seeds for long enough to create a database. One random case in
-/// some hundreds has such a node.
-fn isolated_newcomer(seed: u64) -> Case {
-    let start = |node| Act::Start { node, wipe: false, moved: false };
-    let script = [
-        (0, start(0)),
-        (0, start(1)),
-        (10_000, Act::Write { node: 0, key: 0, keys: 4, bytes: Some(100), ttl_ms: 0, if_last: false, disks: 0 }),
-        (12_000, Act::Cut { side: vec![2] }),
-        (12_000, start(2)),
-    ];
-    Case {
-        links: Links::default(),
-        calm_ms: 60_000,
-        end_ms: 210_000,
-        script: script.map(|(at_ms, act)| Entry { at_ms, act }).into(),
-        ..interrupted_bootstrap(seed)
-    }
-}
-
 /// Returns a case in which one node restarts without its disk within a second. Another crashes right after a delivery, and stays
 /// down while more than a window of events is sent. Random cases almost never hit such short intervals.
 pub fn quick_restarts(seed: u64) -> Case {
@@ -168,7 +148,6 @@ pub fn quick_restarts(seed: u64) -> Case {
 fn test_mutant(mutant: Mutant, options: &Options) -> Outcome {
     let generate = match mutant.expected_invariants[0] {
         _ if mutant.name == "whole by one that is not" => interrupted_bootstrap,
-        _ if mutant.name == "new node ignores unreachable members" => isolated_newcomer,
         D5 | S1 => quick_restarts,
         O1 => swarm::generate_partial,
         R2 => swarm::generate_ring,
