@@ -1,6 +1,6 @@
 //! Partial membership on real sockets.
 
-use crate::wait::TIMEOUT;
+use crate::wait::{self, TIMEOUT};
 use bruit::{CallError, Coverage, Event, Filter, Membership, Node, StateConfig};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -56,7 +56,7 @@ async fn event_reaches_all_survivors_after_half_of_200_nodes_fail() {
     assert!(view.neighbours.len() <= 5 && view.reserve.len() > 5 && view.full.is_none(), "{view:?}");
     assert!(nodes[7].members().await.unwrap().iter().filter(|m| m.is_live()).count() <= 6);
     drop(nodes.split_off(100));
-    until(&nodes[3..4], "the survivors have replaced their lost neighbours", async |node| is_repaired(node, &nodes).await).await;
+    wait::until(async || is_repaired(&nodes[3], &nodes).await).await;
     let waited = nodes[3].event_wait(Filter::all(), "deploy", "v1", Coverage::Count(100), TIMEOUT).await.unwrap();
     assert!(waited.met && waited.covered == 100 && waited.missing.is_none(), "{waited:?}");
 }
