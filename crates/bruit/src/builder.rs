@@ -6,24 +6,27 @@ use crate::features::{Features, Plan, from_stack_event};
 use crate::node::Node;
 use crate::node::events::{map_mismatch, report_missed};
 use crate::node::extension::Extensions;
-use crate::node::operator_log::record_first_join;
 use crate::node::seeds::keep_joining;
 use crate::node::settings::Builder;
 use crate::runtime::address;
 use crate::runtime::driver::{Bound, Local};
 use crate::types::error::StartError;
 use bruit_stacks::events::MaxRate;
-use bruit_stacks::{CoreConfig, Full, Membership, history};
+use bruit_stacks::{CoreConfig, Full, Membership, history, lifecycle};
 use bruit_store::Options;
 use starting::{Contents, Starting};
 use std::pin::Pin;
 use std::sync::Arc;
+use tokio::sync::watch;
 
 /// The storage key prefix of the key-value store. It can hold millions of rows, so it has a separate log.
 const KV_KEY_PREFIX: u8 = 8;
 
 impl Builder {
     /// Starts the node. If there are seeds, it joins the cluster in the background; use [`Node::join`] to wait for a join.
+    ///
+    /// A node with a fixed port and without seeds may be a seed that has lost its disk. If it runs the key-value store, services or
+    /// the ring, this returns only after it has listened two seconds for its cluster, or has been found by it.
     ///
     /// The first join of a node with no persisted state is recorded in the history under the node's name. Rejoining after a
     /// restart is not recorded.
@@ -63,8 +66,15 @@ impl Builder {
     }
 
     async fn assemble(self) -> Result<Starting, StartError> {
-        let Builder { driver, config, max_event_rate, membership, seeds, features: settings } = self;
+        let Builder { driver, config, max_event_rate, membership, seeds, bootstrap_expect, features: settings } = self;
         config.events.check()?;
+        if bootstrap_expect > 1 && membership == Membership::Partial {
+            return Err(StartError::Partial("`bootstrap_expect`"));
+        }
+        let mut lifecycle = lifecycle::Config::default();
+        lifecycle.has_seeds = !seeds.is_empty();
+        lifecycle.may_be_seed = driver.has_fixed_address();
+        lifecycle.bootstrap_expect = bootstrap_expect;
         let (tags, has_disk) = (driver.tags(), driver.has_data_dir());
         let mut features = Features::prepare(&Plan { settings: &settings, membership, tags: &tags, seeds: &seeds, has_disk })?;
         let detects_address = driver.detects_address();
@@ -79,17 +89,22 @@ impl Builder {
         };
         let finish = move |bound: Bound, Contents { loaded, is_new, mut features }| {
             let mut extensions = Extensions::default();
+            let (status_sender, status) = watch::channel(lifecycle::Status::default());
+            lifecycle.records_join = is_new && lifecycle.has_seeds;
             let make = |local: &mut Local| {
-                let full = base_stack(config, max_event_rate, membership, local);
+                let listener = Box::new(move |status| _ = status_sender.send_replace(status));
+                let full = base_stack(config, max_event_rate, membership, local).with_lifecycle(lifecycle, listener);
                 features.install(full, local, &mut extensions)
             };
             let handle = bound.run(loaded, make, (from_stack_event, map_mismatch, rewrite_log), report_missed())?;
-            let node = Node::new(handle, extensions);
+            let node = Node::new(handle, status, extensions);
             features.start(&node);
             if detects_address {
                 follow_address(&node, &seeds);
             }
-            join_seeds(&node, seeds, is_new);
+            if !seeds.is_empty() {
+                tokio::spawn(keep_joining(&node, seeds));
+            }
             Ok(node)
         };
         Ok(Starting { bound, load: Box::new(load), finish: Box::new(finish) })
@@ -102,18 +117,6 @@ fn follow_address(node: &Node, seeds: &[String]) {
     if bound.ip().is_unspecified() {
         tokio::spawn(address::follow(node.handle().commands().clone(), bound, seeds.to_vec(), Arc::clone(node.names()), current));
     }
-}
-
-/// Joins through the seeds in the background. The join of a node that `is_new` is recorded in the history.
-fn join_seeds(node: &Node, seeds: Vec<String>, is_new: bool) {
-    if seeds.is_empty() {
-        return;
-    }
-    if is_new {
-        node.pending_joins.push(Arc::clone(node.requester()));
-        tokio::spawn(record_first_join(node.events(), node.handle().commands().clone(), node.pending_joins.clone()));
-    }
-    tokio::spawn(keep_joining(node, seeds));
 }
 
 /// Persists the database again from memory, after damaged records were dropped from its log.

@@ -116,6 +116,11 @@ pub use features::service;
 pub use features::state;
 pub use types::capture;
 
+/// Whether a node has found its cluster, as [`Node::lifecycle`] reports it.
+pub mod lifecycle {
+    pub use bruit_stacks::lifecycle::{Phase, Status, Wait};
+}
+
 pub use bruit_node::{
     BadKeys, Counters, Direction, Group, KeyId, KeyRing, Mismatch, TAP_CAPACITY, Tally as EncryptionStats, Tapped,
     TransportCounters,

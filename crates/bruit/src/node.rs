@@ -3,6 +3,7 @@
 pub(crate) mod events;
 pub(crate) mod extension;
 mod join;
+mod lifecycle;
 pub(crate) mod member_watch;
 pub(crate) mod network_fault;
 pub(crate) mod operator_log;
@@ -31,18 +32,13 @@ use bruit_store::Damage;
 use events::send_rate_limited;
 use extension::{Extension, Extensions};
 use member_watch::MemberWatch;
-use operator_log::PendingJoins;
 use seeds::OwnAddresses;
 use settings::Builder;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::timeout;
+use tokio::sync::watch;
 
-/// How long a leave waits for its history entry to be replicated: two anti-entropy rounds.
-const LEAVE_RECORD_TIMEOUT: Duration = Duration::from_secs(2);
-/// The upper bound on waiting for a leave to be acknowledged, regardless of the configuration.
-const LEAVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum number of attempts for a ping whose result may have been dropped from the event queue.
 const MAX_PING_ATTEMPTS: u32 = 4;
 
@@ -56,15 +52,19 @@ pub struct Node {
     handle: Handle<Full, Event>,
     /// The name under which this handle's actions are recorded in the history.
     requester: Arc<str>,
-    pub(crate) pending_joins: PendingJoins,
+    lifecycle: watch::Receiver<bruit_stacks::lifecycle::Status>,
     names: Arc<SeedNames>,
     extensions: Arc<Extensions>,
 }
 
 impl Node {
-    pub(crate) fn new(handle: Handle<Full, Event>, extensions: Extensions) -> Node {
+    pub(crate) fn new(
+        handle: Handle<Full, Event>,
+        lifecycle: watch::Receiver<bruit_stacks::lifecycle::Status>,
+        extensions: Extensions,
+    ) -> Node {
         let requester = handle.record().name().into();
-        Node { handle, requester, pending_joins: PendingJoins::default(), names: Arc::default(), extensions: extensions.into() }
+        Node { handle, requester, lifecycle, names: Arc::default(), extensions: extensions.into() }
     }
 
     /// Returns a builder for a node on `host:port`. UDP and TCP use the same port; port 0 selects one that is free for both.
@@ -265,45 +265,6 @@ impl Node {
             }
         }
         Ok(None)
-    }
-
-    /// Leaves the cluster gracefully and stops the node.
-    ///
-    /// A node with a key-value store first hands its data over, for up to eight seconds, and then leaves even if that failed.
-    /// Call `kv().hand_over()` beforehand to learn the outcome or to wait longer. It then calls [`leave_now`](Node::leave_now).
-    ///
-    /// # Errors
-    /// Returns [`Stopped`] if the node had already stopped.
-    ///
-    /// # Cancel safety
-    /// The node may already be leaving, and keeps running until it is stopped.
-    pub async fn leave(&self) -> Result<(), Stopped> {
-        for extension in self.extensions.iter() {
-            extension.before_leave(self).await;
-        }
-        self.leave_now().await
-    }
-
-    /// Leaves the cluster without handing data over, and stops the node.
-    ///
-    /// The request is recorded in the history and passed to another node, if that takes at most two seconds. The node then
-    /// notifies its peers and waits up to ten seconds for their acknowledgement.
-    ///
-    /// # Errors
-    /// Returns [`Stopped`] if the node had already stopped.
-    ///
-    /// # Cancel safety
-    /// The node may already be leaving, and keeps running until it is stopped.
-    pub async fn leave_now(&self) -> Result<(), Stopped> {
-        // A full disk or a partition must not prevent the leave.
-        let _ = timeout(LEAVE_RECORD_TIMEOUT, self.record_and_replicate(Operation::Leave)).await;
-        let mut events = self.events();
-        self.handle.command(|full, cx| full.leave(cx)).await?;
-        let departed = async { while !matches!(events.next().await, None | Some(Event::Gone)) {} };
-        // The leave has been sent, so stop even if it is not acknowledged.
-        let _ = timeout(LEAVE_TIMEOUT, departed).await;
-        self.stop().await;
-        Ok(())
     }
 
     /// Stops the node immediately and waits until its sockets are closed. Peers are not notified and detect it as failed.

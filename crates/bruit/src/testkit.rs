@@ -46,6 +46,7 @@ mod assembly;
 mod deprecated;
 #[cfg(feature = "kv")]
 mod kv;
+mod lifecycle;
 mod node;
 mod query;
 #[cfg(feature = "ring")]
@@ -70,6 +71,7 @@ use bruit_stacks::swim::{Member, Status};
 use bruit_stacks::{CoreConfig, Full, Membership};
 use std::any::Any;
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -96,12 +98,12 @@ pub use state::SimState;
 /// The virtual time after which [`Cluster::run_until`] gives up.
 pub const RUN_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// The virtual time between two checks of a condition, and between two runs of a [`Background`] function.
+/// The virtual time between two checks of a condition, and between two checks for nodes that have left.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 type Make<P> = Box<dyn FnMut(&mut Local) -> P>;
-/// Does the work that a feature's task does on a real node. Returns whether there is work left.
-type Background<P> = fn(&mut World<P>) -> bool;
+/// Passes a node the address of its seed.
+type ReportSeed<P> = fn(&mut World<P>, u32, u32);
 pub(crate) type Join<P> = fn(&mut P, &mut Context<'_, P>, &[PeerId]);
 
 /// A simulated cluster whose nodes are numbered from 0 and named `node-000`, `node-001` and so on.
@@ -120,7 +122,29 @@ pub struct Cluster<P: Protocol = Full> {
     custom_events: CustomEvents,
     /// The features of the nodes, if they have any. Shared with `make`.
     assembly: Option<Rc<RefCell<Assembly>>>,
-    background: Background<P>,
+    report_seed: ReportSeed<P>,
+    departures: Departures<P>,
+}
+
+/// The nodes that were asked to leave.
+struct Departures<P: Protocol> {
+    /// Those that are still running, each with the test of whether it has left.
+    running: BTreeMap<u32, fn(&P) -> bool>,
+    /// The final state of those that have stopped.
+    stopped: BTreeMap<u32, Node<P>>,
+}
+
+impl<P: Protocol<Message: Wire>> Departures<P> {
+    /// Stops the nodes that have left. Returns whether any other is still leaving.
+    fn stop_finished(&mut self, world: &mut World<P>) -> bool {
+        self.running.retain(|i, has_left| {
+            if world.is_up(*i) && has_left(world.protocol(*i)) {
+                self.stopped.extend(world.stop(*i).map(|node| (*i, node)));
+            }
+            world.is_up(*i)
+        });
+        !self.running.is_empty()
+    }
 }
 
 type CustomEvents = Arc<Mutex<Vec<(String, Box<dyn Any + Send>)>>>;
@@ -204,11 +228,6 @@ impl Cluster<Full> {
         self.protocol(i).history().log().iter().cloned().collect()
     }
 
-    /// Starts a graceful leave of node `i`.
-    pub fn leave(&mut self, i: u32) {
-        self.command(i, |full, cx| full.leave(cx));
-    }
-
     /// Returns the events of node `i` since the last call, in the form that [`Node::events`](crate::Node::events) delivers.
     pub fn events(&mut self, i: u32) -> Vec<Event> {
         let events = self.protocol_events(i);
@@ -231,7 +250,8 @@ impl<P: Protocol<Message: Wire> + 'static> Cluster<P> {
             protocol_events,
             custom_events: Arc::default(),
             assembly: None,
-            background: |_| false,
+            report_seed: |_, _, _| {},
+            departures: Departures { running: BTreeMap::new(), stopped: BTreeMap::new() },
         }
     }
 
@@ -288,19 +308,21 @@ impl<P: Protocol<Message: Wire> + 'static> Cluster<P> {
 
     /// Advances virtual time by `span`.
     pub fn run(&mut self, span: Duration) {
-        let (background, world, mut left) = (self.background, self.world(), span);
-        while background(world) && left > POLL_INTERVAL {
+        let (world, departures) = self.world_and_departures();
+        let mut left = span;
+        while departures.stop_finished(world) && left > POLL_INTERVAL {
             world.run(POLL_INTERVAL);
             left -= POLL_INTERVAL;
         }
         world.run(left);
+        departures.stop_finished(world);
     }
 
     /// Advances virtual time until `done` returns true. Returns the elapsed time, or `None` after [`RUN_TIMEOUT`].
     pub fn run_until(&mut self, mut done: impl FnMut(&World<P>) -> bool) -> Option<Duration> {
-        let background = self.background;
-        self.world().run_until(RUN_TIMEOUT, |world| {
-            background(world);
+        let (world, departures) = self.world_and_departures();
+        world.run_until(RUN_TIMEOUT, |world| {
+            departures.stop_finished(world);
             done(world)
         })
     }
@@ -333,9 +355,10 @@ impl<P: Protocol<Message: Wire> + 'static> Cluster<P> {
     /// Returns the protocol of node `i`.
     ///
     /// # Panics
-    /// Panics if the node is not running.
+    /// Panics if the node was killed.
     pub fn protocol(&mut self, i: u32) -> &P {
-        self.world().protocol(i)
+        let (world, departures) = self.world_and_departures();
+        departures.stopped.get(&i).filter(|_| !world.is_up(i)).map_or_else(|| world.protocol(i), Node::protocol)
     }
 
     /// Returns the events that the protocol of node `i` has emitted since the last call.
@@ -365,9 +388,18 @@ impl<P: Protocol<Message: Wire> + 'static> Cluster<P> {
         self.world.as_mut().expect("the world was created above")
     }
 
+    fn world_and_departures(&mut self) -> (&mut World<P>, &mut Departures<P>) {
+        self.world();
+        (self.world.as_mut().expect("the world was created above"), &mut self.departures)
+    }
+
     /// Starts node `i` and joins it through the first other running node.
     fn start(&mut self, i: u32) {
-        let (n, join) = (self.n, self.join);
+        let n = self.n;
+        let join = self.join;
+        let report_seed = self.report_seed;
+        self.departures.running.remove(&i);
+        self.departures.stopped.remove(&i);
         let seed = (0..n).find(|j| *j != i && self.world().is_up(*j));
         if let Some(assembly) = &self.assembly {
             assembly.borrow_mut().seeds = seed.into_iter().map(name).collect();
@@ -378,6 +410,7 @@ impl<P: Protocol<Message: Wire> + 'static> Cluster<P> {
         if let Some(seed) = seed {
             let contact = world.contact(i, seed);
             world.command(i, |p, cx| join(p, cx, &[contact]));
+            report_seed(world, i, seed);
         }
     }
 }

@@ -9,8 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Outlook {
-    /// The node is alone, and its first attempts to join are still running.
+    /// The node has not found its cluster, or is about to join another.
     pub joining: bool,
+    /// A seed has not been resolved, or is not a live member. It may hold a copy.
+    pub unreached_seeds: bool,
     /// A live member has not announced yet whether it runs the store.
     pub unknown_members: bool,
     /// A member that may hold a copy has failed or is unreachable.

@@ -6,6 +6,7 @@ use bruit_node::{EncryptionConfig, KeyRing, Mode, Node, Settings};
 use bruit_proto::{NoPeers, PeerId, Peers, Record, Tags, Time, mix};
 use bruit_sim::{Disk, Links, ProcessStart, World};
 use bruit_stacks::beside::{Listener, Watcher};
+use bruit_stacks::lifecycle::Seed;
 use bruit_stacks::{CoreConfig, Full, Membership, history, state};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -116,6 +117,14 @@ pub(crate) fn form(world: &mut World<Full>, n: u32, timeout: Duration) -> Option
     (1..n).for_each(|i| join(world, i, &[0]));
     let has_joined = |full: &Full| if full.swim().is_partial() { !full.swim().is_empty() } else { full.swim().len() == n - 1 };
     world.run_until(timeout, |world| (0..n).all(|i| has_joined(world.protocol(i))))
+}
+
+/// Passes node `i` the current addresses of its seeds, which may include itself, as a lookup would. Returns the time until the next
+/// lookup.
+pub(crate) fn report_seeds(world: &mut World<Full>, i: u32, seeds: &[u32]) -> Duration {
+    let others = seeds.iter().filter(|seed| **seed != i);
+    let seeds: Vec<Seed> = others.map(|seed| Seed::at(world.contact(i, *seed), world.address(*seed))).collect();
+    world.command(i, |full, cx| full.report_seeds(cx, &seeds))
 }
 
 /// Makes node `i` join the cluster through the given hosts.

@@ -191,6 +191,7 @@ fn timer_name(timer: &<Full as Protocol>::Timer) -> String {
         beside::Timer::Ring(timer) => format!("ring.{timer:?}"),
         beside::Timer::RingControl(timer) => format!("ring.{timer:?}"),
         beside::Timer::Queries(timer) => format!("query.{timer:?}"),
+        beside::Timer::Lifecycle(timer) => format!("lifecycle.{timer:?}"),
         beside::Timer::Unicast(timer) => match *timer {},
     }
     .to_lowercase()

@@ -78,7 +78,21 @@ impl Query {
         self
     }
 
-    pub(crate) fn check(&self) -> Result<(), InvalidQuery> {
+    /// Returns the exact names of the selected members, or `None` if the selection depends on the member list.
+    pub fn named_members(&self) -> Option<&[String]> {
+        (self.globs.is_empty() && !self.members.is_empty()).then_some(&self.members)
+    }
+
+    /// Returns the time within which the members must start the query.
+    pub fn time_limit(&self) -> Duration {
+        self.timeout
+    }
+
+    /// Checks the query against its limits.
+    ///
+    /// # Errors
+    /// Returns the first limit that it exceeds.
+    pub fn check(&self) -> Result<(), InvalidQuery> {
         check_name(&self.name)?;
         if self.payload.len() > MAX_PAYLOAD {
             return Err(InvalidQuery::PayloadTooLarge(self.payload.len()));
@@ -136,6 +150,8 @@ pub enum InvalidQuery {
     PartialMembership,
     /// [`MAX_QUERIES`] other queries of this node are in progress.
     TooManyQueries,
+    /// The node has not found its cluster or is cut off from it, so it does not know all members.
+    NoCluster,
 }
 
 impl From<BadFilter> for InvalidQuery {
@@ -162,6 +178,7 @@ impl fmt::Display for InvalidQuery {
                 }
             },
             InvalidQuery::PartialMembership => f.write_str("queries need full membership, and this node has partial membership"),
+            InvalidQuery::NoCluster => f.write_str("this node is not in contact with its cluster, so it cannot select members"),
             InvalidQuery::TooManyQueries => {
                 write!(f, "too many queries in progress (limit {MAX_QUERIES}); wait for one to complete")
             }

@@ -68,9 +68,9 @@ impl Default for Role {
 /// A node's progress in discovering the other members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Discovery {
-    /// The node is alone and is not making its initial join attempts.
+    /// The node is the only one of its cluster.
     Alone,
-    /// The node is alone and is making its initial join attempts.
+    /// The node has not found its cluster.
     Joining,
     /// The node has live peers, but lacks the endpoint state of some.
     Partial,
@@ -160,7 +160,6 @@ pub struct Control {
     has_published: bool,
     /// Whether publishing failed since the last tick.
     was_refused: bool,
-    is_awaiting_seeds: bool,
     is_discovered: bool,
     is_tick_due: bool,
     started: Time,
@@ -185,7 +184,6 @@ impl Control {
             is_blocked: false,
             has_published: false,
             was_refused: false,
-            is_awaiting_seeds: false,
             is_discovered: false,
             is_tick_due: false,
             started: Time::ZERO,
@@ -197,11 +195,6 @@ impl Control {
     /// Returns the node's current role.
     pub fn role(&self) -> &Role {
         &self.role
-    }
-
-    /// Sets whether the seeds may lead to another node. While they may, a node that is alone owns nothing.
-    pub fn set_awaiting_seeds(&mut self, is_awaiting: bool) {
-        self.is_awaiting_seeds = is_awaiting;
     }
 
     /// Replaces the wanted status, and returns it. `Leaving` becomes `Left` after `drain`, or at once if the node owns nothing.
@@ -240,14 +233,13 @@ impl Control {
 
     /// Records the progress of discovery. Only needed until [`is_discovered`](Control::is_discovered) returns `true`.
     pub fn observe(&mut self, now: Time, discovery: Discovery) {
-        let has_no_seeds = !self.is_awaiting_seeds && self.role.wanted.owns();
-        self.is_discovered |= (has_no_seeds && self.is_commanded)
-            || match discovery {
-                Discovery::Complete => true,
-                Discovery::Partial => now.since(*self.first_contact.get_or_insert(now)) >= DISCOVERY_TIMEOUT,
-                Discovery::Joining => false,
-                Discovery::Alone => has_no_seeds && now.since(self.started) >= DISCOVERY_TIMEOUT,
-            };
+        self.is_discovered |= match discovery {
+            Discovery::Complete => true,
+            Discovery::Partial => now.since(*self.first_contact.get_or_insert(now)) >= DISCOVERY_TIMEOUT,
+            Discovery::Joining => false,
+            // The application may be about to join a cluster, unless it has set a status itself.
+            Discovery::Alone => (self.is_commanded && self.role.wanted.owns()) || now.since(self.started) >= DISCOVERY_TIMEOUT,
+        };
     }
 
     /// Returns the status to publish now, if any. The host reports the outcome to [`on_published`](Control::on_published).

@@ -260,6 +260,13 @@ where
         self.hosts[i as usize].stop(self.shared.now, &mut self.shared);
     }
 
+    /// Ends the process on host `i` in order: its pending writes reach the disk. Returns its node, if one was running.
+    pub fn stop(&mut self, i: u32) -> Option<Node<P>> {
+        self.shared.log(|| format!("{i} exits"));
+        self.shared.network.hosts[i as usize] = HostStatus::Down;
+        self.hosts[i as usize].exit(self.shared.now, &mut self.shared)
+    }
+
     /// Cuts the power to host `i`. Its process ends and the host stops responding.
     pub fn unplug(&mut self, i: u32) {
         self.shared.log(|| format!("{i} is unplugged"));

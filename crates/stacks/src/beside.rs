@@ -1,18 +1,20 @@
 //! The extensible stack: the protocols of [`Core`], the optional built-in protocols, and a custom protocol.
 
 mod announcements;
+mod hosts;
+mod lifecycle;
 mod outlook;
 mod queries;
-mod ring;
 pub(crate) mod shared;
 
 pub(crate) use announcements::{AGGREGATE_KEY, KV_KEY, PROTOCOLS_KEY};
 #[cfg(feature = "state")]
 pub(crate) use announcements::{REVISION_KEY, StateHooks};
-pub(crate) use ring::RingHost;
+pub(crate) use hosts::Host;
 
 use crate::carrier::Carrier;
 use crate::core::{self, Core, CoreWiring, compose_with_core};
+use crate::lifecycle::Lifecycle;
 use crate::never::Never;
 use crate::participants::Participants;
 use crate::slot::Slot;
@@ -21,7 +23,7 @@ use bruit_events::Events;
 use bruit_hyparview::HyParView;
 use bruit_kv::{self as kv, Kv};
 use bruit_proto::guest::Guest;
-use bruit_proto::{Change, Context, Part, PeerId, Peers, Protocol, Rng, StreamId, Time, Wiring};
+use bruit_proto::{Change, Context, Origin, Part, PeerId, Peers, Protocol, Rng, StreamId, Time, Wiring};
 use bruit_query::Queries;
 use bruit_ring::agreement::Agreement;
 use bruit_ring::control::{Control, Role};
@@ -52,10 +54,8 @@ pub struct Beside<Q: Protocol, R: Protocol = Never> {
     /// The sink replies whether it accepted an incoming message.
     unicast: Slot<Unicast, unicast::Event, bool>,
     queries: Slot<Queries>,
-    query_host: Option<queries::QueryHost>,
-    pub(crate) ring_host: Option<Box<dyn RingHost<Self>>>,
-    #[cfg(feature = "state")]
-    pub(crate) service_host: Option<Box<crate::service::ServiceHost<Self>>>,
+    pub(crate) lifecycle: Slot<Lifecycle>,
+    hosts: hosts::Hosts<Self>,
     state_hooks: Option<announcements::StateHooks<R>>,
     has_announced: bool,
     /// When the outlook of the store may next be refreshed in a large cluster.
@@ -112,6 +112,8 @@ compose_with_core! {
     RingControl: Control = call_control, [ring_control.protocol], [ring_control.rng], [core.swim], [tags!(ring)], 12, optional;
     /// Queries.
     Queries: Queries = call_queries, [queries.protocol], [queries.rng], [core.swim], [tags!(query)], 13, optional;
+    /// The lifecycle, which [`Full`](crate::Full) always has.
+    Lifecycle: Lifecycle = call_lifecycle, [lifecycle.protocol], [lifecycle.rng], [core.swim], [tags!(lifecycle)], 14, optional;
 }
 
 /// The [`Part`] through which commands reach [`Core`] as a unit. Messages and timers bypass it, because each of Core's protocols
@@ -181,10 +183,8 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
             ring_control: Slot::empty(rng("ring control")),
             unicast: Slot::empty(rng("unicast")),
             queries: Slot::empty(rng("queries")),
-            query_host: None,
-            ring_host: None,
-            #[cfg(feature = "state")]
-            service_host: None,
+            lifecycle: Slot::empty(rng("lifecycle")),
+            hosts: hosts::Hosts::default(),
             state_hooks: None,
             has_announced: false,
             next_outlook: Time::ZERO,
@@ -373,9 +373,26 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
         self.call_ring(cx, |agreement, cx| agreement.request_version(cx, peer));
     }
 
+    /// Runs a command on ring control. Returns `None` if the node has none.
+    #[cfg(feature = "state")]
+    pub(crate) fn with_ring_control<T>(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        f: impl FnOnce(&mut Control, &mut Context<'_, Control>) -> T,
+    ) -> Option<T> {
+        self.call_control(cx, f)
+    }
+
+    /// Passes a message of membership to it, unless it is the probe of another protocol.
+    fn on_swim_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: bruit_swim::Message) {
+        if self.offer_to_queries(cx, from, &message).or_else(|| self.offer_to_lifecycle(cx, from, &message)).is_none() {
+            self.call_swim(cx, |swim, cx| swim.on_message(cx, from, message));
+        }
+    }
+
     fn on_unicast(&mut self, cx: &mut Context<'_, Self>, event: unicast::Event) {
         let incoming = if let unicast::Event::Came(stream, ..) = event { Some(stream) } else { None };
-        let accepted = self.offer_to_ring(cx, &event).or_else(|| self.offer_to_queries(cx, &event));
+        let accepted = self.run_hosts(|hosts, stack| hosts.iter_mut().find_map(|host| host.on_direct_message(stack, cx, &event)));
         let accepted = accepted.or_else(|| self.unicast.emit(event));
         if let Some(stream) = incoming {
             self.call_unicast(cx, |unicast, cx| unicast.acknowledge(cx, stream, accepted == Some(true)));
@@ -383,22 +400,31 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
     }
 
     /// Synchronises the protocols with each other and processes their queued events in order. Every entry point calls this last.
-    fn drain(&mut self, cx: &mut Context<'_, Self>) {
-        self.synchronise_core(cx);
-        self.announce_capabilities(cx);
-        self.admit_unlisted(cx);
-        self.sync_shared_keys(cx);
-        if let Some(aggregate) = self.aggregate.get_mut() {
-            aggregate.set_record(&self.core.swim().me().record);
+    pub(crate) fn drain(&mut self, cx: &mut Context<'_, Self>) {
+        if self.hosts.are_running {
+            self.hosts.have_acted = true;
+            return;
         }
-        self.dispatch(cx);
-        if self.refresh_outlook(cx) {
+        loop {
+            self.synchronise_core(cx);
+            self.announce_capabilities(cx);
+            self.admit_unlisted(cx);
+            self.sync_shared_keys(cx);
+            if let Some(aggregate) = self.aggregate.get_mut() {
+                aggregate.set_record(&self.core.swim().me().record);
+            }
             self.dispatch(cx);
-        }
-        self.advance_ring(cx);
-        #[cfg(feature = "state")]
-        if let Some(advance) = self.service_host.as_ref().map(|host| host.advance) {
-            advance(self, cx);
+            if self.refresh_outlook(cx) {
+                self.dispatch(cx);
+            }
+            self.run_hosts(|hosts, stack| {
+                for host in hosts {
+                    host.advance(stack, cx);
+                }
+            });
+            if !std::mem::take(&mut self.hosts.have_acted) && self.wiring.is_drained() {
+                return;
+            }
         }
     }
 
@@ -413,10 +439,11 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
                 Event::Also(event) => self.on_state_event(cx, event),
                 _ => {}
             }
-            #[cfg(feature = "state")]
-            if let Some(host) = &mut self.service_host {
-                (host.observe)(&mut host.tracker, &event);
-            }
+            self.run_hosts(|hosts, stack| {
+                for host in hosts {
+                    host.on_event(stack, cx, &event);
+                }
+            });
             cx.notify(event);
         }
     }
@@ -435,6 +462,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
             Said::Ring(event) | Said::RingControl(event) => match event {},
             Said::Unicast(event) => self.on_unicast(cx, event),
             Said::Queries(event) => self.on_query_event(cx, event),
+            Said::Lifecycle(request) => self.on_lifecycle_request(cx, request),
             Said::Aggregate(event) => _ = self.aggregate.emit(event),
             Said::Kv(event) => _ = self.kv.emit(event),
         }

@@ -45,7 +45,7 @@ impl Full {
         let (me, session) = (record.id(), record.session());
         let core = Core::new(seed, core, record).with_persistence(&restored.part::<InCore<History, OptionalState>>());
         let history = History::new(me, session, history, &restored.part::<at::Own<Full>>());
-        Beside::with(seed, core, history, None)
+        Beside::with(seed, core, history, None).with_default_lifecycle(restored)
     }
 
     /// Sizes the event window for `rate`. Call this before the node starts. See [`Core::with_max_event_rate`].
@@ -95,7 +95,7 @@ impl Full {
         self.in_core(cx, |core, cx| core.set_seeds(cx, contacts));
     }
 
-    /// Starts a graceful leave. See [`Core::leave`].
+    /// Announces a leave at once. See [`Core::leave`]. [`depart`](Full::depart) hands the data over first.
     pub fn leave(&mut self, cx: &mut Context<'_, Self>) {
         self.in_core(cx, Core::leave);
     }

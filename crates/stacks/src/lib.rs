@@ -11,6 +11,7 @@ mod event_set;
 mod full;
 #[cfg(feature = "state")]
 mod internal_keys;
+pub mod lifecycle;
 mod never;
 mod participants;
 pub mod query;

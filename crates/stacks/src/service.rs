@@ -15,10 +15,11 @@ pub use catalog::{Catalog, Instance};
 pub use definition::{InvalidService, MAX_NAME_LEN, MAX_REASON_LEN, MAX_TAG_BYTES, MAX_TAGS, Service, Status};
 pub use error::ServiceError;
 
-use crate::Full;
-use bruit_proto::{Context, Duration, Protocol};
+use crate::beside::Host;
+use crate::{Full, FullEvent};
+use bruit_proto::{Context, Duration};
 use bruit_state::{Refused, State};
-use tracker::Tracker;
+use tracker::{Sources, Tracker};
 
 /// The maximum number of services on a node. They take at most 64 of its 256 keys of endpoint state, and 37 of its 64 KiB.
 pub const MAX_SERVICES_PER_NODE: usize = 64;
@@ -32,15 +33,35 @@ pub const DEFAULT_STALE_FOR: Duration = Duration::from_secs(300);
 /// node's turn.
 pub type CatalogListener = Box<dyn FnMut(Option<Catalog>) + Send>;
 
-/// Service discovery in the stack `W`. The operations are function pointers, because the generic stack does not know the type of
-/// endpoint state.
-pub(crate) struct ServiceHost<W: Protocol> {
-    pub(crate) tracker: Tracker,
-    pub(crate) observe: fn(&mut Tracker, &W::Event),
-    pub(crate) advance: fn(&mut W, &mut Context<'_, W>),
+struct ServiceHost {
+    tracker: Tracker,
     /// The services to publish in the node's first turn.
     initial: Vec<Service>,
     listener: CatalogListener,
+}
+
+impl Host<Full> for ServiceHost {
+    fn on_event(&mut self, _: &mut Full, _: &mut Context<'_, Full>, event: &FullEvent) {
+        self.tracker.observe(event);
+    }
+
+    fn advance(&mut self, full: &mut Full, cx: &mut Context<'_, Full>) {
+        if !self.initial.is_empty() {
+            let session = full.swim().me().record.session();
+            full.in_also(cx, |state, cx| {
+                for service in std::mem::take(&mut self.initial) {
+                    // After `check_initial`, a write is refused only if restored shared keys have filled the state.
+                    _ = publish(state, cx, &service, session);
+                }
+            });
+            // The catalog is updated once the events of these writes have been passed on.
+            return;
+        }
+        let Some(state) = full.state() else { return };
+        if self.tracker.advance(Sources { swim: full.swim(), state, lifecycle: full.lifecycle(), now: cx.now }) {
+            (self.listener)(self.tracker.catalog());
+        }
+    }
 }
 
 /// Checks that a node whose values of endpoint state may have `value_limit` bytes can start with these services.
@@ -59,17 +80,10 @@ impl Full {
     /// Adds service discovery. Call this before the node starts and after [`with_state`](Full::with_state).
     ///
     /// `services` must pass [`check_initial`]. They are published in the first turn, so peers never see the state of a restarted
-    /// node without them. A node that `has_seeds` is not synced while it is alone.
+    /// node without them.
     #[must_use]
-    pub fn with_services(
-        mut self,
-        services: Vec<Service>,
-        stale_for: Duration,
-        has_seeds: bool,
-        listener: CatalogListener,
-    ) -> Full {
-        let (tracker, observe, advance) = (Tracker::new(stale_for, has_seeds), Tracker::observe, Full::update_catalog);
-        self.service_host = Some(Box::new(ServiceHost { tracker, observe, advance, initial: services, listener }));
+    pub fn with_services(mut self, services: Vec<Service>, stale_for: Duration, listener: CatalogListener) -> Full {
+        self.add_host(ServiceHost { tracker: Tracker::new(stale_for), initial: services, listener });
         self
     }
 
@@ -79,15 +93,6 @@ impl Full {
     /// Returns [`ServiceError::NotSynced`] or [`ServiceError::Disabled`].
     pub fn catalog(&self) -> Result<Catalog, ServiceError> {
         self.tracker()?.catalog().ok_or(ServiceError::NotSynced)
-    }
-
-    /// Sets whether the seeds may lead to another node. Returns whether that still matters, because the node has never had a peer
-    /// and is not synced.
-    pub fn set_services_awaiting_seeds(&mut self, cx: &mut Context<'_, Self>, is_awaiting: bool) -> bool {
-        let Some(host) = &mut self.service_host else { return false };
-        let is_relevant = host.tracker.set_awaiting_seeds(is_awaiting);
-        self.update_catalog(cx);
-        is_relevant && self.catalog().is_err()
     }
 
     /// Adds or replaces this node's instance of a service. Nothing is sent if it is unchanged.
@@ -125,24 +130,11 @@ impl Full {
     }
 
     fn tracker(&self) -> Result<&Tracker, ServiceError> {
-        self.service_host.as_ref().map(|host| &host.tracker).ok_or(ServiceError::Disabled)
+        self.host::<ServiceHost>().map(|host| &host.tracker).ok_or(ServiceError::Disabled)
     }
 
     fn own_value(&self, key: &str) -> Option<&str> {
         self.state()?.get(self.swim().me().id(), key).map(|current| &*current.value)
-    }
-
-    fn update_catalog(&mut self, cx: &mut Context<'_, Self>) {
-        if let Some(host) = self.service_host.as_mut().filter(|host| !host.initial.is_empty()) {
-            let (services, session) = (std::mem::take(&mut host.initial), self.swim().me().record.session());
-            // After `check_initial`, a write is refused only if restored shared keys have filled the state.
-            self.in_also(cx, |state, cx| services.iter().for_each(|service| _ = publish(state, cx, service, session)));
-        }
-        let Some(mut host) = self.service_host.take() else { return };
-        if self.state().is_some_and(|state| host.tracker.advance(self.swim(), state, cx.now)) {
-            (host.listener)(host.tracker.catalog());
-        }
-        self.service_host = Some(host);
     }
 }
 

@@ -9,7 +9,6 @@ use crate::persistence::Persistence;
 use crate::port_watch::PortWatch;
 use crate::probe::PingRelays;
 use crate::reachability::Reachability;
-use crate::seed_watch::SeedWatch;
 use crate::suspicion::Suspicions;
 use crate::sync::SyncSessions;
 use bruit_kit::Lamport;
@@ -21,7 +20,6 @@ pub(crate) struct ActiveState {
     pub(crate) port_watch: PortWatch,
     pub(crate) sync: SyncSessions,
     pub(crate) join: Join,
-    pub(crate) seed_watch: SeedWatch,
     pub(crate) admission: Admission,
     pub(crate) ping_relays: PingRelays,
     pub(crate) leave: Option<Leave>,
@@ -40,7 +38,6 @@ bruit_kit::idle!(ActiveState {
     port_watch: PortWatch::FRESH,
     sync: SyncSessions::FRESH,
     join: Join::FRESH,
-    seed_watch: SeedWatch::FRESH,
     admission: Admission::FRESH,
     ping_relays: PingRelays::FRESH,
     leave: None,

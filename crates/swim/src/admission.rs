@@ -115,7 +115,6 @@ impl Swim {
                 return self.enqueue(cx, stream, above);
             }
         }
-        self.note_joiner(peer, cx.now);
         let serve_now = self.can_serve_now(cx.now);
         self.active.admission.last_join = Some(cx.now);
         self.active.admission.burst_size = if serve_now { 1 } else { self.active.admission.burst_size.saturating_add(1) };

@@ -124,10 +124,6 @@ impl Join {
         (count > 0).then(|| self.contacts().nth(rng.below(count) as usize).expect("the index is below the count"))
     }
 
-    pub(crate) fn has_explicit_contacts(&self) -> bool {
-        !self.explicit_contacts.is_empty()
-    }
-
     pub(crate) fn has_unvisited(&self) -> bool {
         !self.unvisited.is_empty()
     }
@@ -187,7 +183,6 @@ impl Swim {
     /// If any are new, a node without live peers tries to join immediately. Any other node pings the new ones to compare views.
     pub fn set_seeds(&mut self, cx: &mut Context<'_, Self>, contacts: &[PeerId]) {
         let resolved: Vec<PeerId> = contacts.iter().take(MAX_SEEDS).copied().collect();
-        self.active.seed_watch.set_seeds(&resolved);
         let join = &mut self.active.join;
         let old = std::mem::replace(&mut join.seeds, resolved);
         join.unvisited.retain(|contact| join.explicit_contacts.contains(contact) || join.seeds.contains(contact));
@@ -338,14 +333,6 @@ impl Swim {
         }
     }
 
-    /// Records which node is at a contact's address, if a message from `peer` arrived on a connection of the current round.
-    pub(crate) fn identify_join_contact(&mut self, from: Origin, peer: PeerId) {
-        let (Some(round), Some(stream)) = (&self.active.join.round, from.path.stream()) else { return };
-        if let Some(to) = round.attempts.iter().find(|attempt| attempt.stream == stream).map(|attempt| attempt.to) {
-            self.active.seed_watch.identify(to, peer);
-        }
-    }
-
     fn send_join(&mut self, cx: &mut Context<'_, Self>, stream: StreamId) {
         let me = self.me();
         let message = Message::Join { incarnation: me.incarnation, record: me.record.clone() };
@@ -459,7 +446,6 @@ impl Swim {
         let join = &mut self.active.join;
         (join.failures, join.backing_off, join.joined) = (0, false, true);
         join.unvisited = join.contacts().filter(|other| *other != contact).collect();
-        self.active.seed_watch.on_cluster_reached();
         cx.notify(Event::Joined { contact });
         self.flush(cx);
         self.begin_settling(cx);

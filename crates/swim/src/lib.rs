@@ -30,7 +30,6 @@
 //! | `sync`, `join`, `admission` | stream sessions: delta sync and both sides of a join |
 //! | `leave` | graceful and forced leave |
 //! | `maintenance` | periodic work: reconnecting, seeds, tombstone expiry, and recovery from long pauses |
-//! | `seed_watch` | additional pings to seeds that may be in a separate cluster |
 //! | `reachability` | detection of blocked UDP and of a wrong advertised address |
 //! | `partial_view`, `duplicate_name` | operation under partial membership |
 //! | `active_state` | state that an idle node does not allocate |
@@ -58,7 +57,6 @@ mod persistence;
 mod port_watch;
 mod probe;
 mod reachability;
-mod seed_watch;
 mod suspicion;
 mod suspicion_log;
 mod sync;
@@ -385,7 +383,6 @@ impl Protocol for Swim {
     fn on_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: Message) {
         if let Some(peer) = from.peer {
             self.mark_seen(cx, peer);
-            self.identify_join_contact(from, peer);
         }
         if from.path.stream().is_none() {
             self.observe(reachability::Reachability::on_datagram);

@@ -131,12 +131,10 @@ impl Swim {
         self.expire_restored(cx);
         self.ping_dead_member(cx);
         self.rejoin_when_alone(cx);
-        self.ping_missing_seeds(cx);
         let is_periodic = !self.active.join.has_unvisited();
         if let Some(seed) = self.seed_to_ping(cx) {
             let seq = self.next_seq();
             self.active.isolation.seed_ping = is_periodic.then_some(seq);
-            self.active.seed_watch.on_ping_sent(seed, seq);
             cx.send(seed, Message::Ping { seq, digest: self.members.digest() });
         }
         self.verify_port(cx);
@@ -183,10 +181,22 @@ impl Swim {
     pub(crate) fn detect_merge(&mut self, peer: PeerId, seq: u32) {
         if self.active.isolation.seed_ping == Some(seq) {
             self.active.isolation.seed_ping = None;
-            if peer != self.id() && self.members.get(peer).is_none() && self.members.live_count() > 0 {
-                self.active.isolation.merged_with = Some(peer);
-            }
+            self.note_merge(peer);
         }
+    }
+
+    /// Notes that `peer`, a member of some cluster, has answered at the address of a seed. See [`merged_with`](Swim::merged_with).
+    pub fn note_merge(&mut self, peer: PeerId) {
+        if peer != self.id() && self.members.get(peer).is_none() && self.members.live_count() > 0 {
+            self.active.isolation.merged_with = Some(peer);
+        }
+    }
+
+    /// Compares the member list with that of a member or a contact now, over both UDP and TCP.
+    pub fn reconcile(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
+        let seq = self.next_seq();
+        cx.send(peer, Message::Ping { seq, digest: self.advertised_digest() });
+        self.start_delta(cx, peer);
     }
 
     fn seed_to_ping(&mut self, cx: &mut Context<'_, Self>) -> Option<PeerId> {

@@ -11,7 +11,7 @@ use crate::member::Status;
 use crate::members::Members;
 use crate::{Member, Swim};
 use bruit_proto::{
-    Batch, Context, Malformed, PeerId, PersistError, Reader, Receipt, Record, Restored, Time, Wall, Wire, put_varint,
+    Batch, Context, Duration, Malformed, PeerId, PersistError, Reader, Receipt, Record, Restored, Time, Wall, Wire, put_varint,
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,6 +21,10 @@ use std::sync::Arc;
 const MAX_STORED: usize = 256;
 /// The entries reserved for dead members, which may be the other side of a partition that outlasts this process.
 const RESERVED_FOR_DEAD: usize = MAX_STORED / 4;
+/// A node with this many stored members finds its cluster again without any particular one.
+const ENOUGH_STORED: usize = 8;
+/// How long a write of the members is worth waiting for.
+const STORE_TIMEOUT: Duration = Duration::from_secs(1);
 const LOCAL_KEY: &[u8] = b"me";
 /// The first byte of a member's storage key.
 const MEMBER_PREFIX: u8 = b'm';
@@ -53,6 +57,9 @@ pub(crate) struct Persistence {
     last_view: Option<(u32, usize, usize)>,
     /// The batch in flight, and the state to roll back to if it fails.
     in_flight: Option<(Receipt, Persisted)>,
+    /// When the last batch was started, and whether the one before it failed.
+    last_write: Time,
+    is_failing: bool,
     /// The records read from disk, each with its time of death if it was dead. Consumed when the node starts.
     loaded: Vec<(Arc<Record>, Option<Wall>)>,
     restored: Vec<RestoredMember>,
@@ -97,6 +104,34 @@ impl Swim {
         }
         self.active.persistence = Some(persistence);
         self
+    }
+
+    /// Returns whether an earlier process stored any member. Call this before the node starts.
+    pub fn has_stored_members(&self) -> bool {
+        self.active.persistence.as_ref().is_some_and(|persistence| !persistence.loaded.is_empty())
+    }
+
+    /// Returns whether the disk has `peer` or enough other members to rejoin through. It is also `true` if waiting cannot help:
+    /// without persistence, and while the disk fails or stalls.
+    pub fn is_stored(&self, peer: PeerId, now: Time) -> bool {
+        let Some(persistence) = &self.active.persistence else { return true };
+        let is_stalled = persistence.in_flight.is_some() && now.since(persistence.last_write) >= STORE_TIMEOUT;
+        let on_disk = &persistence.in_flight.as_ref().map_or(&persistence.persisted, |(_, before)| before).members;
+        let has_peer = on_disk.get(&peer).is_some_and(|(_, dead_since)| !dead_since.is_some_and(is_left));
+        has_peer || on_disk.len() >= ENOUGH_STORED || persistence.is_failing || is_stalled
+    }
+
+    /// Returns whether a write of the members is in flight.
+    pub fn is_storing(&self) -> bool {
+        self.active.persistence.as_ref().is_some_and(|persistence| persistence.in_flight.is_some())
+    }
+
+    /// Writes the members now instead of in the next period, unless a write is in flight.
+    pub fn store_members(&mut self, cx: &mut Context<'_, Self>) {
+        if let Some(persistence) = self.active.get_mut().and_then(|active| active.persistence.as_mut()) {
+            persistence.last_view = None;
+        }
+        self.flush(cx);
     }
 
     /// Starts a join through the stored members, except those that have been dead for longer than the tombstone time.
@@ -187,12 +222,14 @@ impl Swim {
         }
         if !batch.is_empty() {
             persistence.in_flight = Some((cx.persist(batch), before));
+            persistence.last_write = cx.now;
         }
     }
 
     pub(crate) fn stored(&mut self, receipt: Receipt, outcome: Result<(), PersistError>) {
         let Some(persistence) = self.active.get_mut().and_then(|active| active.persistence.as_mut()) else { return };
         let Some((_, before)) = persistence.in_flight.take_if(|in_flight| in_flight.0 == receipt) else { return };
+        persistence.is_failing = outcome.is_err();
         if outcome.is_err() {
             (persistence.persisted, persistence.last_view) = (before, None);
             self.active.counters.unsaved += 1;

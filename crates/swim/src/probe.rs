@@ -355,7 +355,6 @@ impl Swim {
             self.note_ack_after_pause(cx.now, seq);
             if let Some(peer) = from.peer {
                 self.detect_merge(peer, seq);
-                self.on_seed_ack(peer, seq, digest);
                 self.on_late_ack(cx, peer, seq);
             }
             self.compare(cx, from, digest);

@@ -258,10 +258,6 @@ impl Swim {
         if is_far_ahead(accused, mine) {
             return cx.reject(from, "incarnation far ahead");
         }
-        if !matches!(update, Update::Suspect { .. }) {
-            // The sender knows an earlier process with this name, or has been a peer for long enough to declare a death.
-            self.active.seed_watch.on_cluster_reached();
-        }
         if mutant("refute forgotten") {
             return;
         }

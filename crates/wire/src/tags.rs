@@ -18,6 +18,7 @@ macro_rules! tags {
     (plumtree) => { 88..=88 };
     (hyparview) => { 96..=103 };
     (query) => { 104..=104 };
+    (lifecycle) => { 105..=105 };
     (aggregate) => { 108..=115 };
     (ring) => { 116..=117 };
     (unicast) => { 118..=119 };
@@ -31,10 +32,10 @@ macro_rules! owners {
 
 /// The tag ranges in ascending order, each with the name of the protocol that owns it.
 pub const OWNERS: &[(RangeInclusive<u8>, &str)] =
-    owners!(swim events history state rumor multicast plumtree hyparview query aggregate ring unicast kv user);
+    owners!(swim events history state rumor multicast plumtree hyparview query lifecycle aggregate ring unicast kv user);
 
 /// The tags that no release sends. Every release skips them.
-pub const UNASSIGNED: &[RangeInclusive<u8>] = &[65..=79, 82..=87, 89..=95, 105..=107];
+pub const UNASSIGNED: &[RangeInclusive<u8>] = &[65..=79, 82..=87, 89..=95, 106..=107];
 
 #[cfg(test)]
 mod tests {

@@ -4,6 +4,7 @@ use crate::features::Features;
 use crate::node::Node;
 use crate::runtime::driver::{Bound, Loaded};
 use crate::types::error::StartError;
+use bruit_stacks::Full;
 use std::pin::Pin;
 use std::{fmt, io};
 
@@ -58,6 +59,26 @@ impl Starting {
     /// # Panics
     /// Panics if called outside a tokio runtime with I/O and time enabled.
     pub async fn start(self) -> Result<Node, StartError> {
+        let node = self.boxed().await?;
+        // The first node of a cluster is usable as soon as it has started.
+        let has_to_listen = |full: &Full| !full.lifecycle().has_seeds() && full.has_cluster_data();
+        if node.handle().inspect(has_to_listen).await == Ok(true) {
+            _ = node.wait_for_lifecycle(|status| !status.is_listening()).await;
+        }
+        Ok(node)
+    }
+
+    /// Starts the node like [`start`](Starting::start), but does not wait while it listens for its cluster.
+    ///
+    /// # Errors
+    /// Returns a [`StartError`], and leaves no socket or task behind.
+    ///
+    /// # Cancel safety
+    /// The node does not start. The data directory stays locked until a load in progress has ended.
+    ///
+    /// # Panics
+    /// Panics if called outside a tokio runtime with I/O and time enabled.
+    pub async fn start_now(self) -> Result<Node, StartError> {
         self.boxed().await
     }
 

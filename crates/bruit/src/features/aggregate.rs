@@ -20,15 +20,16 @@
 pub(crate) mod deprecated;
 pub(super) mod setup;
 
+use crate::node::Node;
 use crate::node::release::ReleaseOnDrop;
-use crate::runtime::handle::{CommandSender, Handle};
+use crate::runtime::handle::CommandSender;
 use crate::runtime::request::Request;
 use crate::runtime::subscribers::{Events, Notification, Subscribers};
 use crate::types::error::{CallError, Stopped};
-use crate::types::event::Event;
 use bruit_proto::{Context, PeerId};
 use bruit_stacks::Full;
 use bruit_stacks::aggregate::{self, Aggregate, Answer, Query, Refused, Sample, Schema, Totals};
+use bruit_stacks::lifecycle::Phase;
 use bruit_stacks::swim::Swim;
 use futures_core::Stream;
 use std::collections::BTreeMap;
@@ -46,7 +47,7 @@ pub(crate) type Listeners = Arc<Subscribers<Notification<aggregate::Event>>>;
 /// A handle for setting this node's gauges and querying the cluster, returned by [`Node::aggregate`](crate::Node::aggregate).
 #[derive(Clone, Copy, Debug)]
 pub struct Aggregates<'a> {
-    pub(crate) handle: &'a Handle<Full, Event>,
+    pub(crate) node: &'a Node,
     pub(crate) listeners: Option<&'a Listeners>,
 }
 
@@ -164,7 +165,7 @@ impl<'a> Aggregates<'a> {
         &self,
         f: impl FnOnce(&mut Aggregate, &mut Context<'_, Aggregate>) -> Result<R, Refused> + Send + 'static,
     ) -> Result<R, CallError> {
-        let result = self.handle.command(move |full, cx| full.in_aggregate(cx, f)).await?;
+        let result = self.node.handle().command(move |full, cx| full.in_aggregate(cx, f)).await?;
         Ok(result.ok_or(CallError::NoAggregate)??)
     }
 
@@ -232,12 +233,17 @@ impl<'a> Aggregates<'a> {
     ///
     /// # Errors
     /// Returns [`CallError::NoNumber`], which lists the existing gauges, if all members responded and none has the gauge. Also
-    /// fails if 32 queries are already in flight, aggregates are not enabled, or the node has stopped.
+    /// fails if 32 queries are already in flight, aggregates are not enabled, or the node has stopped. A node that has not found
+    /// its cluster waits for it, and fails with [`CallError::NoCluster`] after `wait`.
     ///
     /// # Cancel safety
     /// The query is cancelled and its slot is freed.
     pub async fn query(&self, query: Query, wait: Duration) -> Result<Summary, CallError> {
-        let deadline = Instant::now() + wait.min(aggregate::MAX_WAIT);
+        let mut wait = wait.min(aggregate::MAX_WAIT);
+        if self.listeners.is_some() && self.node.lifecycle().phase == Phase::Searching {
+            wait = self.node.time_left_with_cluster(wait).await?;
+        }
+        let deadline = Instant::now() + wait;
         let summary = self.query_once(query.clone(), deadline).await?;
         match query.gauge() {
             Some(name) if summary.proves_gauge_absent() => {
@@ -250,7 +256,7 @@ impl<'a> Aggregates<'a> {
     async fn query_once(&self, query: Query, deadline: Instant) -> Result<Summary, CallError> {
         let mut events = self.events()?;
         loop {
-            let (query, commands) = (query.clone(), self.handle.commands().clone());
+            let (query, commands) = (query.clone(), self.node.handle().commands().clone());
             let start = move |aggregate: &mut Aggregate, cx: &mut Context<'_, Aggregate>| {
                 let id = aggregate.query(cx, query, deadline.saturating_duration_since(Instant::now()))?;
                 Ok((
@@ -265,7 +271,7 @@ impl<'a> Aggregates<'a> {
                 match events.next().await.ok_or(Stopped)? {
                     Notification::Event(aggregate::Event::Answered(answer)) if answer.id == id => {
                         slot.disarm();
-                        return Ok(self.handle.inspect(move |full| Summary::of_answer(full, *answer)).await?);
+                        return Ok(self.node.handle().inspect(move |full| Summary::of_answer(full, *answer)).await?);
                     }
                     // The result may be among the dropped events, so repeat the query.
                     Notification::Lagged(_) => break,
@@ -290,7 +296,7 @@ impl<'a> Aggregates<'a> {
     /// Cancelling has the same effect as dropping the watch.
     pub async fn watch(&self, query: Query) -> Result<Watch, CallError> {
         let (events, wanted) = (self.events()?, query.clone());
-        let commands = self.handle.commands().clone();
+        let commands = self.node.handle().commands().clone();
         let subscribe = move |aggregate: &mut Aggregate, cx: &mut Context<'_, Aggregate>| {
             aggregate.subscribe(cx, wanted.clone())?;
             Ok(ReleaseOnDrop::new(commands, move |full, cx| {
@@ -298,7 +304,7 @@ impl<'a> Aggregates<'a> {
             }))
         };
         let slot = self.command(subscribe).await?;
-        Ok(Watch { commands: self.handle.commands().clone(), query, events, request: Request::default(), slot })
+        Ok(Watch { commands: self.node.handle().commands().clone(), query, events, request: Request::default(), slot })
     }
 
     /// Returns the latest result of each standing query in the cluster, including those that other nodes started.
@@ -309,7 +315,7 @@ impl<'a> Aggregates<'a> {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn standing_results(&self) -> Result<Vec<StandingResult>, Stopped> {
-        let now = self.handle.now();
+        let now = self.node.handle().now();
         let read = move |full: &Full| {
             let found = full.aggregate().into_iter().flat_map(|aggregate| aggregate.standing_results());
             let results = found.map(|(query, totals, at)| StandingResult {
@@ -319,7 +325,7 @@ impl<'a> Aggregates<'a> {
             });
             results.collect()
         };
-        self.handle.inspect(read).await
+        self.node.handle().inspect(read).await
     }
 }
 

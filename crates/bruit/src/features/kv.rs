@@ -29,7 +29,6 @@
 mod delete;
 mod deprecated;
 mod memory;
-mod seed_check;
 pub(super) mod setup;
 pub(crate) mod watch;
 pub(crate) mod write;
@@ -46,7 +45,7 @@ pub use bruit_stacks::kv::{Place, Safe, Stamp};
 use crate::runtime::handle::Handle;
 use crate::types::error::{CallError, Stopped};
 use crate::types::event::Event;
-use bruit_proto::{Context, PeerId};
+use bruit_proto::PeerId;
 pub use bruit_stacks::kv::{
     Ack, Awaiting, Config, Counters, Cursor, Degradation, Durability, Expected, MAX_CHANGES, MAX_KEY, MAX_VALUE, MAX_WRITE,
     Refused, Stage, SyncState, SyncStatus, Version,
@@ -212,13 +211,6 @@ impl Database<'_> {
         self.handle.inspect(move |full| full.kv().map(f)).await?.ok_or(CallError::NoKv)
     }
 
-    async fn command<R: Send + 'static>(
-        &self,
-        f: impl FnOnce(&mut Kv, &mut Context<'_, Kv>) -> R + Send + 'static,
-    ) -> Result<R, CallError> {
-        self.handle.command(move |full, cx| full.in_kv(cx, f)).await?.ok_or(CallError::NoKv)
-    }
-
     /// Waits until `check` returns a value. It is called at once and after each change.
     async fn wait_for<R: Send + 'static>(&self, check: fn(&Kv) -> Option<R>) -> Result<R, CallError> {
         let mut changed = self.waiters.ok_or(CallError::NoKv)?.changed.subscribe();
@@ -363,6 +355,6 @@ impl Database<'_> {
     /// # Cancel safety
     /// The merge may or may not have been started.
     pub async fn merge(&self) -> Result<(), CallError> {
-        self.command(Kv::merge).await
+        self.handle.command(Full::merge_kv).await?.ok_or(CallError::NoKv)
     }
 }

@@ -53,7 +53,7 @@ use crate::node::extension::{Extension, Extensions};
 use crate::runtime::driver::Local;
 use crate::runtime::handle::CommandSender;
 use crate::runtime::task::ControlMessage;
-use crate::types::error::Stopped;
+use crate::types::error::{CallError, Stopped};
 use bruit_stacks::Full;
 use bruit_stacks::query::Started;
 use futures_core::Stream;
@@ -165,11 +165,26 @@ impl Node {
     ///
     /// # Errors
     /// Returns [`QueryError::Invalid`] if the query exceeds a limit or matches no live member, or if the node has partial
-    /// membership.
+    /// membership. A node that is not in contact with its cluster waits for it, and fails with [`InvalidQuery::NoCluster`] at the
+    /// query's timeout.
     ///
     /// # Cancel safety
     /// The query may have started. It is then cancelled, as if its [`Replies`] were dropped.
     pub async fn query(&self, query: Query) -> Result<Replies, QueryError> {
+        if self.lifecycle().wait.is_none() {
+            return self.start_query(query).await;
+        }
+        match self.start_query(query.clone()).await {
+            Err(QueryError::Invalid(InvalidQuery::NoCluster)) => match self.time_left_with_cluster(query.time_limit()).await {
+                Ok(left) => self.start_query(query.timeout(left)).await,
+                Err(CallError::Stopped(stopped)) => Err(stopped.into()),
+                Err(_) => Err(InvalidQuery::NoCluster.into()),
+            },
+            result => result,
+        }
+    }
+
+    async fn start_query(&self, query: Query) -> Result<Replies, QueryError> {
         let (router, commands) = (Arc::clone(self.query_router()), self.handle().commands().clone());
         Ok(self.handle().command(move |full, cx| router.ask(full, cx, query, Some(commands))).await??)
     }

@@ -1,5 +1,6 @@
 //! Lets features attach settings to a builder and state to a node, which do not know their types.
 
+#[cfg(doc)]
 use crate::node::Node;
 use crate::types::error::CallError;
 use bruit_proto::{Context, PeerId, Tags};
@@ -7,7 +8,6 @@ use bruit_stacks::Full;
 use std::any::{Any, TypeId};
 use std::collections::BTreeMap;
 use std::fmt::Debug;
-use std::pin::Pin;
 use std::sync::Arc;
 
 /// State that a feature shares between a node's handles and its protocol stack, and the feature's part in the node's operations.
@@ -22,11 +22,6 @@ pub(crate) trait Extension: Any + Debug + Send + Sync {
     /// Runs in the node's task after an operator has marked a member as left.
     fn on_force_leave(&self, _full: &mut Full, _cx: &mut Context<'_, Full>, _member: PeerId) -> Result<(), CallError> {
         Ok(())
-    }
-
-    /// Runs before a graceful leave, and must complete in bounded time.
-    fn before_leave<'a>(&self, _node: &'a Node) -> Pin<Box<dyn Future<Output = ()> + Send + 'a>> {
-        Box::pin(async {})
     }
 }
 

@@ -1,18 +1,21 @@
 //! Joins a cluster on request, and explains why that failed.
 
 use crate::node::Node;
-use crate::node::operator_log::record_joins;
 use crate::node::seeds::join;
 use crate::runtime::resolve::{Contact, resolve_all};
 use crate::types::error::{JoinError, Stopped};
 use crate::types::event::Event;
 use bruit_node::Mismatch;
 use bruit_proto::{CloseReason, PeerId};
+use bruit_stacks::Full;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
+
+/// The interval at which a join checks whether its members are on disk. A disk that stalls is awaited for a second.
+const STORE_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 impl Node {
     /// Joins the cluster through these seeds, each a `host:port`, and waits until one of them has sent its member list.
@@ -53,11 +56,7 @@ impl Node {
                 break;
             };
             match event.ok_or(Stopped)? {
-                Event::Joined { contact } if pending.iter().any(|x| x.0 == contact) => {
-                    self.pending_joins.push(Arc::clone(&self.requester));
-                    tokio::spawn(record_joins(self.handle.commands().clone(), self.pending_joins.clone()));
-                    return Ok(());
-                }
+                Event::Joined { contact } if pending.iter().any(|x| x.0 == contact) => return Ok(self.complete_join().await?),
                 Event::NameTaken => return Err(JoinError::NameTaken { name: self.name().into() }),
                 Event::Gone => return Err(Stopped.into()),
                 Event::JoinFailed { contact, why } => {
@@ -81,6 +80,16 @@ impl Node {
             }
         }
         Err(failed.error())
+    }
+
+    /// Records a join, and waits until a restart would find the new members on disk.
+    async fn complete_join(&self) -> Result<(), Stopped> {
+        let requester = Arc::clone(&self.requester);
+        self.handle.command(move |full, cx| full.record_join(cx, requester)).await?;
+        while !self.handle.command(Full::store_members).await? {
+            sleep(STORE_POLL_INTERVAL).await;
+        }
+        Ok(())
     }
 
     /// The maximum duration of [`join`](Node::join). Trying 256 unresponsive addresses takes 42 s.

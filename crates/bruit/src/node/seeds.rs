@@ -3,21 +3,25 @@
 use crate::node::Node;
 use crate::runtime::handle::CommandSender;
 use crate::runtime::interfaces::Interfaces;
-use crate::runtime::resolve::{LOOKUP_TIMEOUT, Lookup, resolve_all};
+use crate::runtime::resolve::{LOOKUP_TIMEOUT, Lookup, SeedNames, resolve_all};
+use crate::runtime::subscribers::Subscribers;
 use crate::types::error::Stopped;
 use crate::types::event::Event;
 use bruit_node::MAX_CONTACTS;
 use bruit_proto::PeerId;
 use bruit_stacks::Full;
+use bruit_stacks::lifecycle::{Seed, SeedAddress};
+use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// The interval between lookups. A seed that was replaced has another address.
-const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
-/// The interval while no name has resolved, since the network may just be coming up.
-const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+/// How often a node whose seeds are names checks whether their lookup has become due sooner.
+const RESCHEDULE_INTERVAL: Duration = Duration::from_secs(2);
+/// The interval at which a name that keeps failing is reported, if some other seed has an address, and if none has.
+const REPORT_INTERVAL: Duration = Duration::from_secs(60);
+const URGENT_REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The addresses at which a node reaches itself.
 pub(crate) struct OwnAddresses {
@@ -35,12 +39,12 @@ impl OwnAddresses {
     }
 
     /// Reads the machine's addresses again.
-    pub(crate) fn refresh(&mut self) {
+    fn refresh(&mut self) {
         self.interfaces = self.bound.ip().is_unspecified().then(Interfaces::read);
     }
 
     /// Whether the lookups are complete and found only these addresses.
-    pub(crate) fn are_all_of(&self, lookups: &[Lookup]) -> bool {
+    fn are_all_of(&self, lookups: &[Lookup]) -> bool {
         lookups.iter().all(|lookup| lookup.is_complete() && lookup.addresses.iter().all(|address| self.contains(*address)))
     }
 
@@ -62,83 +66,109 @@ impl Node {
     }
 }
 
-/// Spawns a task that passes `report` whether the seeds may lead to another node, until it returns `false` or the node stops.
-#[cfg(any(feature = "ring", feature = "service"))]
-pub(crate) fn report_other_seeds(
-    node: &Node,
-    seeds: Vec<String>,
-    report: fn(&mut Full, &mut bruit_proto::Context<'_, Full>, bool) -> bool,
-) {
-    if seeds.is_empty() {
-        return;
-    }
-    let (commands, own) = (node.handle().commands().clone(), OwnAddresses::of(node));
-    tokio::spawn(async move {
-        loop {
-            let has_others = !own.are_all_of(&resolve_all(&seeds, Instant::now() + LOOKUP_TIMEOUT).await);
-            if commands.call(move |node, now| node.command(now, |full, cx| report(full, cx, has_others))).await != Ok(true) {
-                return;
-            }
-            sleep(RETRY_INTERVAL).await;
-        }
-    });
+/// What is known about one seed.
+struct Resolved {
+    seed: String,
+    is_name: bool,
+    addresses: Vec<SocketAddr>,
+    is_complete: bool,
+    reported_at: Option<Instant>,
 }
 
-/// Joins through the seeds and resolves their names periodically, until the node stops. A name that fails to resolve keeps its
-/// previous addresses.
+/// Looks the seeds up, and passes the results to the node's lifecycle.
+struct SeedResolver {
+    commands: CommandSender<Full>,
+    subscribers: Arc<Subscribers<Event>>,
+    names: Arc<SeedNames>,
+    own: OwnAddresses,
+    seeds: Vec<Resolved>,
+}
+
+/// Joins through the seeds and resolves their names as often as the lifecycle asks, until the node stops.
 pub(crate) fn keep_joining(node: &Node, seeds: Vec<String>) -> impl Future<Output = ()> + Send + 'static {
-    let (commands, subscribers) = (node.handle().commands().clone(), Arc::clone(node.handle().subscribers()));
-    let (names, me) = (Arc::clone(node.names()), node.advertised().to_vec());
-    let (mut found, seeds): (Vec<_>, Vec<_>) = seeds.into_iter().partition(|seed| seed.parse::<SocketAddr>().is_ok());
-    let addresses: Vec<SocketAddr> = found.drain(..).filter_map(|seed| seed.parse().ok()).collect();
-    let closed = commands.clone();
-    let refresh_loop = async move {
-        let mut resolved = vec![Vec::new(); seeds.len()];
-        if !addresses.is_empty() && set_seeds(&commands, &me, &addresses).await.is_err() {
-            return;
-        }
-        while !seeds.is_empty() {
-            for (i, found) in resolve_all(&seeds, Instant::now() + LOOKUP_TIMEOUT).await.into_iter().enumerate() {
-                let is_complete = found.is_complete();
-                match found.into_result() {
-                    Ok(mut found) => {
-                        if !is_complete {
-                            resolved[i].retain(|address| !found.contains(address));
-                            found.extend(resolved[i].iter().take(MAX_CONTACTS.saturating_sub(found.len())));
-                        }
-                        names.insert(&seeds[i], &found);
-                        resolved[i] = found;
-                    }
-                    Err(error) => {
-                        let (seed, why) = (seeds[i].as_str().into(), error.to_string().into());
-                        subscribers.publish(&Event::SeedUnresolved { seed, why });
-                    }
-                }
-            }
-            let all: Vec<SocketAddr> = addresses.iter().chain(resolved.iter().flatten()).copied().collect();
-            let wait = if resolved.iter().all(Vec::is_empty) { RETRY_INTERVAL } else { REFRESH_INTERVAL };
-            if set_seeds(&commands, &me, &all).await.is_err() {
-                return;
-            }
-            sleep(wait).await;
-        }
+    let unresolved = |seed: String| {
+        let address = seed.parse::<SocketAddr>().ok();
+        let is_name = address.is_none();
+        Resolved { seed, is_name, addresses: address.into_iter().collect(), is_complete: !is_name, reported_at: None }
+    };
+    let commands = node.handle().commands().clone();
+    let resolver = SeedResolver {
+        commands: commands.clone(),
+        subscribers: Arc::clone(node.handle().subscribers()),
+        names: Arc::clone(node.names()),
+        own: OwnAddresses::of(node),
+        seeds: seeds.into_iter().map(unresolved).collect(),
     };
     async move {
         tokio::select! {
-            () = closed.0.closed() => {}
-            () = refresh_loop => {}
+            () = commands.0.closed() => {}
+            _ = resolver.run() => {}
         }
     }
 }
 
-/// Replaces the node's seed addresses, leaving out its own.
-async fn set_seeds(node: &CommandSender<Full>, me: &[SocketAddr], addresses: &[SocketAddr]) -> Result<(), Stopped> {
-    let others: Vec<SocketAddr> = addresses.iter().filter(|at| !me.contains(at)).copied().collect();
-    node.call(move |node, now| {
-        let contacts: Vec<PeerId> = others.into_iter().map(|at| node.contact(at)).collect();
-        node.command(now, |full, cx| full.set_seeds(cx, &contacts));
-    })
-    .await
+impl SeedResolver {
+    async fn run(mut self) -> Result<Infallible, Stopped> {
+        let has_names = self.seeds.iter().any(|seed| seed.is_name);
+        // A slow name server must not delay the join through a literal address.
+        if has_names && self.seeds.iter().any(|seed| !seed.is_name) {
+            self.report().await?;
+        }
+        loop {
+            self.resolve_names().await;
+            let mut interval = self.report().await?;
+            let reported_at = Instant::now();
+            while let Some(remaining) = interval.checked_sub(reported_at.elapsed()).filter(|remaining| !remaining.is_zero()) {
+                sleep(if has_names { remaining.min(RESCHEDULE_INTERVAL) } else { remaining }).await;
+                interval = self.commands.call(|node, _| node.protocol().lookup_interval()).await?;
+            }
+            self.own.refresh();
+        }
+    }
+
+    /// A name whose lookup fails, even in part, keeps its previous addresses.
+    async fn resolve_names(&mut self) {
+        let names: Vec<String> = self.seeds.iter().filter(|seed| seed.is_name).map(|seed| seed.seed.clone()).collect();
+        let lookups = resolve_all(&names, Instant::now() + LOOKUP_TIMEOUT).await;
+        let has_address = self.seeds.iter().any(|seed| !seed.addresses.is_empty());
+        let report_interval = if has_address { REPORT_INTERVAL } else { URGENT_REPORT_INTERVAL };
+        for (seed, lookup) in self.seeds.iter_mut().filter(|seed| seed.is_name).zip(lookups) {
+            seed.is_complete = lookup.is_complete();
+            let mut found = lookup.into_result().unwrap_or_else(|error| {
+                if seed.reported_at.is_none_or(|at| at.elapsed() >= report_interval) {
+                    seed.reported_at = Some(Instant::now());
+                    self.subscribers
+                        .publish(&Event::SeedUnresolved { seed: seed.seed.as_str().into(), why: error.to_string().into() });
+                }
+                Vec::new()
+            });
+            if !seed.is_complete {
+                seed.addresses.retain(|address| !found.contains(address));
+                found.extend(seed.addresses.iter().take(MAX_CONTACTS.saturating_sub(found.len())));
+            }
+            self.names.insert(&seed.seed, &found);
+            seed.addresses = found;
+        }
+    }
+
+    /// Returns the interval until the next lookup.
+    async fn report(&self) -> Result<Duration, Stopped> {
+        let split = |resolved: &Resolved| {
+            let (own, others): (_, Vec<SocketAddr>) = resolved.addresses.iter().partition(|address| self.own.contains(**address));
+            (Seed { others: Vec::new(), own, is_name: resolved.is_name, is_complete: resolved.is_complete }, others)
+        };
+        let seeds: Vec<_> = self.seeds.iter().map(split).collect();
+        self.commands
+            .call(move |node, now| {
+                let with_contacts = |(seed, others): (Seed, Vec<SocketAddr>)| {
+                    let others = others.into_iter().map(|address| SeedAddress { contact: node.contact(address), address });
+                    Seed { others: others.collect(), ..seed }
+                };
+                let seeds: Vec<Seed> = seeds.into_iter().map(with_contacts).collect();
+                node.command(now, |full, cx| full.report_seeds(cx, &seeds))
+            })
+            .await
+    }
 }
 
 /// Starts a join through these addresses. Returns their contact ids, in order.

@@ -21,6 +21,7 @@ pub struct Builder {
     pub(crate) max_event_rate: Option<MaxRate>,
     pub(crate) membership: Membership,
     pub(crate) seeds: Vec<String>,
+    pub(crate) bootstrap_expect: u32,
     pub(crate) features: FeatureSettings,
 }
 
@@ -32,6 +33,7 @@ impl Builder {
             max_event_rate: None,
             membership: Membership::Full,
             seeds: Vec::new(),
+            bootstrap_expect: 0,
             features: FeatureSettings::default(),
         }
     }
@@ -49,6 +51,16 @@ impl Builder {
     /// the node's own address.
     pub fn seeds<S: Into<String>>(mut self, seeds: impl IntoIterator<Item = S>) -> Builder {
         self.seeds.extend(seeds.into_iter().map(Into::into));
+        self
+    }
+
+    /// Sets the number of nodes, including this one, that must have met before they form a new cluster. It does not delay a node
+    /// that joins a running cluster, or that restarts from its data directory. Give all nodes the same number.
+    ///
+    /// This keeps a node that has lost its disk from starting a second cluster while it cannot reach the first. It requires full
+    /// membership.
+    pub fn bootstrap_expect(mut self, nodes: u32) -> Builder {
+        self.bootstrap_expect = nodes;
         self
     }
 

@@ -114,6 +114,9 @@ impl Node {
     /// # Errors
     /// Fails in the same cases as [`event`](Node::event). A missed deadline is not an error; check [`DeliveryReport::met`].
     ///
+    /// For all members or a percentage, the node first waits until it is in contact with its cluster. If the deadline passes before
+    /// that, this returns [`CallError::NoCluster`] and sends nothing.
+    ///
     /// # Cancel safety
     /// The event may have been sent; the node stops collecting reports for it.
     pub async fn event_wait(
@@ -127,6 +130,11 @@ impl Node {
         if self.is_partial().await? && !matches!(coverage, Coverage::Count(_)) {
             return Err(CallError::Partial("waiting for all members or a percentage of them"));
         }
+        let mut deadline = deadline.min(Node::EVENT_WAIT_MAX);
+        // Without its cluster, the node would count only itself as addressed.
+        if !matches!(coverage, Coverage::Count(_)) {
+            deadline = self.time_left_with_cluster(deadline).await?;
+        }
         let mut subscription = self.events();
         let (name, payload) = (name.to_owned(), payload.as_ref().to_vec());
         let commands = self.handle().commands().clone();
@@ -139,7 +147,7 @@ impl Node {
         });
         let (id, addressed, _slot) = sent.await?;
         let start = Instant::now();
-        let end = start + deadline.min(Node::EVENT_WAIT_MAX);
+        let end = start + deadline;
         let mut seen = None;
         loop {
             seen = self.handle().inspect(move |full| full.events().covered(id)).await?.or(seen);

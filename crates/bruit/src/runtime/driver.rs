@@ -127,6 +127,11 @@ impl Driver {
         self
     }
 
+    /// Returns whether the node's address is the same in every process, so that others may know it before it starts.
+    pub(crate) fn has_fixed_address(&self) -> bool {
+        !self.bind.ends_with(":0") || !self.advertise.is_empty()
+    }
+
     /// Returns whether the advertised address is detected rather than configured.
     pub(crate) fn detects_address(&self) -> bool {
         self.advertise.is_empty()

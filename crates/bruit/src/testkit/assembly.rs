@@ -5,7 +5,7 @@ use crate::features::{Features, Plan};
 use crate::node::extension::{Extensions, FeatureSettings};
 use crate::runtime::driver::Local;
 use bruit_proto::PeerId;
-use bruit_stacks::Full;
+use bruit_stacks::{Full, lifecycle};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -41,6 +41,9 @@ impl Assembly {
         let plan = Plan { settings: &settings, membership, tags, seeds: &self.seeds, has_disk: true };
         let mut features = Features::prepare(&plan).unwrap_or_else(|error| panic!("cannot start a simulated node: {error}"));
         features.restore(local.record.id(), &mut local.restored);
+        let mut lifecycle = lifecycle::Config::default();
+        lifecycle.has_seeds = !self.seeds.is_empty();
+        let full = full.with_lifecycle(lifecycle, Box::new(drop));
         let mut process = Process::default();
         let full = features.install(full, local, &mut process.extensions);
         self.processes.insert(local.record.id(), Rc::new(process));
@@ -52,6 +55,7 @@ impl Cluster<Full> {
     /// Changes the settings of the features. The first call makes the cluster add its features to each node that starts.
     pub(super) fn with_features(mut self, change: impl FnOnce(&mut FeatureSettings)) -> Cluster<Full> {
         assert!(self.world.is_none(), "enable features before the cluster runs");
+        self.report_seed = super::lifecycle::report_seed;
         let assembly = self.assembly.get_or_insert_with(|| {
             let mut base = self.make.take().expect("the cluster is not running");
             let assembly = Rc::new(RefCell::new(Assembly::default()));

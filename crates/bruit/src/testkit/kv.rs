@@ -1,10 +1,10 @@
 //! The key-value store on simulated nodes.
 
-use super::{Cluster, SimNode, World};
+use super::{Cluster, SimNode};
 use crate::features::kv::write::PendingWrite;
 use crate::features::kv::{Config, Cursor, Entry, Status, Waiters, WatchEvent, Write, Written, watch};
 use crate::types::error::CallError;
-use bruit_proto::{Context, Peers};
+use bruit_proto::Context;
 use bruit_stacks::Full;
 use bruit_stacks::kv::Kv;
 use bruit_stacks::state::Key;
@@ -17,26 +17,9 @@ impl Cluster<Full> {
     /// # Panics
     /// Panics if the cluster is already running. An invalid configuration causes a panic when the cluster is first used.
     #[must_use]
-    pub fn kv(mut self, config: impl Into<Arc<Config>>) -> Cluster<Full> {
-        self.background = check_seeds;
+    pub fn kv(self, config: impl Into<Arc<Config>>) -> Cluster<Full> {
         self.with_features(|settings| settings.enable_kv(config.into()))
     }
-}
-
-/// Reports to each replica that it has reached its seed, once its node has a peer. Returns whether a replica is still waiting.
-fn check_seeds(world: &mut World<Full>) -> bool {
-    let is_awaiting = |world: &World<Full>, i| world.is_up(i) && world.protocol(i).kv().is_some_and(Kv::is_awaiting_seeds);
-    for i in 0..world.len() {
-        if is_awaiting(world, i) && !world.is_paused(i) && !world.protocol(i).swim().is_empty() {
-            world.command(i, |full, cx| {
-                full.in_kv(cx, |kv, cx| {
-                    kv.set_awaiting_seeds(false);
-                    kv.poll(cx);
-                })
-            });
-        }
-    }
-    (0..world.len()).any(|i| is_awaiting(world, i))
 }
 
 impl SimNode<'_> {

@@ -21,8 +21,8 @@ const STEP: Duration = Duration::from_millis(1);
 /// Where the real method waits, this one advances the virtual time of the whole cluster, and panics if the call has not completed
 /// after [`RUN_TIMEOUT`]. Calls to a node that was [killed](Cluster::kill) fail with [`Stopped`].
 pub struct SimNode<'a> {
-    cluster: &'a mut Cluster,
-    index: u32,
+    pub(super) cluster: &'a mut Cluster,
+    pub(super) index: u32,
 }
 
 impl Cluster<Full> {

@@ -2,7 +2,7 @@
 
 use super::SimNode;
 use crate::features::query::router::Router;
-use crate::features::query::{Answer, Outcome, Query, QueryError, QueryId, Replies, Reply};
+use crate::features::query::{Answer, InvalidQuery, Outcome, Query, QueryError, QueryId, Replies, Reply};
 use crate::types::error::Stopped;
 use bruit_stacks::query::Request;
 use std::sync::Arc;
@@ -49,7 +49,11 @@ impl SimNode<'_> {
     /// Fails like [`Node::query`](crate::Node::query).
     pub fn query(&mut self, query: Query) -> Result<Replies, QueryError> {
         let router = self.query_router();
-        Ok(self.command(|full, cx| router.ask(full, cx, query, None))??)
+        let ask = |node: &mut Self, query| node.command(|full, cx| router.ask(full, cx, query, None));
+        match ask(self, query.clone())? {
+            Err(InvalidQuery::NoCluster) if self.wait_for_cluster(query.time_limit()).is_ok() => Ok(ask(self, query)??),
+            result => Ok(result?),
+        }
     }
 
     /// Advances virtual time until the next reply. Returns `None` after the last one, or if the asking node has crashed.

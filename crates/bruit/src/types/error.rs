@@ -226,6 +226,9 @@ pub enum CallError {
     /// The named operation requires full membership, but the node uses partial membership.
     #[error("{0} requires full membership, but this node uses partial membership")]
     Partial(&'static str),
+    /// The call concerns all members, but the node has not found its cluster or is cut off from it.
+    #[error("this node is not in contact with its cluster: {0}")]
+    NoCluster(bruit_stacks::lifecycle::Wait),
     /// The membership protocol rejected the call.
     #[error(transparent)]
     Membership(#[from] bruit_stacks::swim::Refused),

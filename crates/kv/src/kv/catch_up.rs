@@ -52,8 +52,8 @@ impl Kv {
         self.choose_witnesses(cx);
         if self.catch_up.witnesses.is_empty() {
             self.catch_up.probing_since = None;
-            let is_only_replica = self.has_no_catch_up_source()
-                && !(self.replicas.outlook().failed_members || self.is_awaiting_seeds() || self.repair.is_fetching());
+            let is_only_replica =
+                self.has_no_catch_up_source() && !(self.replicas.outlook().failed_members || self.repair.is_fetching());
             if is_only_replica {
                 self.apply(cx, Input::CaughtUp);
             }

@@ -33,8 +33,6 @@ pub(super) struct Discovery {
     retries: Retries,
     /// Set if this node's origin must be sent to its contacts at the end of the turn.
     announcement: Option<Announcement>,
-    /// Whether a seed has not been reached yet.
-    awaiting_seeds: bool,
     /// When the last obstacle to creating a database disappeared.
     clear_since: Option<Time>,
     /// A complete but empty database that a peer has offered, and when the first such offer came.
@@ -90,7 +88,6 @@ impl Discovery {
             origin,
             retries: Retries::default(),
             announcement: None,
-            awaiting_seeds: false,
             clear_since: None,
             offer: None,
             provisional: false,
@@ -138,17 +135,6 @@ impl Kv {
             self.apply(cx, Input::OperatorAccepted);
             self.flush(cx);
         }
-    }
-
-    /// Sets whether one of the node's seeds has not been reached. Such a seed may hold data, so a new node does not create a
-    /// database in the meantime. Takes effect in the next turn.
-    pub fn set_awaiting_seeds(&mut self, awaiting: bool) {
-        self.discovery.awaiting_seeds = awaiting;
-    }
-
-    /// Returns the value last passed to [`set_awaiting_seeds`](Kv::set_awaiting_seeds).
-    pub fn is_awaiting_seeds(&self) -> bool {
-        self.discovery.awaiting_seeds
     }
 
     /// Reports that the node has joined a cluster. A database that it created while alone is no longer considered up to date.
@@ -307,11 +293,11 @@ impl Kv {
 
     /// Returns the condition, if any, that keeps a new node from concluding that it is among the first of its cluster.
     pub(super) fn obstacle(&self) -> Option<Awaiting> {
-        if self.discovery.awaiting_seeds {
+        if self.replicas.outlook().unreached_seeds {
             Some(Awaiting::Seeds)
         } else if self.replicas.outlook().failed_members {
             Some(Awaiting::FailedMembers)
-        } else if self.replicas.outlook().joining || self.replicas.outlook().unknown_members || !self.replicas.all_replied() {
+        } else if self.replicas.outlook().unknown_members || !self.replicas.all_replied() {
             Some(Awaiting::Members)
         } else {
             self.replicas.having(|role| role != Role::New).next().map(|_| Awaiting::Donor)
@@ -321,9 +307,10 @@ impl Kv {
     /// Adopts an empty database or creates one, once the members have confirmed that there is no data to copy. Returns the next
     /// deadline.
     pub(super) fn discover(&mut self, cx: Cx<'_, '_>) -> Option<Time> {
+        let is_joining = self.replicas.outlook().joining && !mutant("new node ignores unreachable members");
         if let Some((offer, first)) = self.discovery.offer.clone() {
             let unanimous = self.replicas.all_replied() && self.replicas.having(|role| role == Role::Unsettled).next().is_none();
-            if !unanimous && self.replicas.having(|role| matches!(role, Role::Empty { .. })).count() < WITNESSES {
+            if is_joining || (!unanimous && self.replicas.having(|role| matches!(role, Role::Empty { .. })).count() < WITNESSES) {
                 return None;
             }
             if self.replicas.outlook().unknown_members && cx.now < first + ANNOUNCEMENT_GRACE {
@@ -331,17 +318,21 @@ impl Kv {
             }
             self.accept_offer(cx, offer);
         } else {
-            if self.obstacle().is_some() && !mutant("new node ignores unreachable members") {
+            // The lowest id goes first, so that nodes that start together usually create one database instead of merging many.
+            // Its wait runs while the node searches for its cluster, and that of the others afterwards.
+            let is_first = self.replicas.having(|_| true).next().is_none_or(|lowest| self.me < lowest);
+            if (self.obstacle().is_some() && !mutant("new node ignores unreachable members")) || (is_joining && !is_first) {
                 self.discovery.clear_since = None;
                 return None;
             }
-            // The lowest id goes first, so that nodes that start together usually create one database instead of merging many.
-            let is_first = self.replicas.having(|_| true).next().is_none_or(|lowest| self.me < lowest);
             let wait = if self.discovery.has_joined { self.config.alone.max(ANNOUNCEMENT_GRACE) } else { self.config.alone };
             let wait = if is_first { wait } else { wait.saturating_mul(2) };
             let since = *self.discovery.clear_since.get_or_insert(cx.now);
             if cx.now.since(since) < wait {
                 return Some(since + wait.min(cx.now.since(since) + TICK));
+            }
+            if is_joining {
+                return None;
             }
             self.create_if_missing(cx);
         }

@@ -2,7 +2,7 @@
 
 use crate::common::{Cluster, del, millis, put};
 use bruit_antientropy as antientropy;
-use bruit_kv::{Awaiting, Config, Degradation, Event, Kv, Refused, Stage, SyncState};
+use bruit_kv::{Awaiting, Config, Degradation, Event, Kv, Outlook, Refused, Stage, SyncState};
 use bruit_proto::{Change, PeerId, Protocol, Restored};
 use std::sync::Arc;
 
@@ -172,10 +172,12 @@ fn new_nodes_that_start_together_create_one_database() {
 #[test]
 fn a_new_node_waits_for_unreached_seeds_and_silent_peers() {
     let mut alone = Cluster::starting(1, 25, 0, Config::default());
-    alone.h.turn(1, |kv, _| kv.set_awaiting_seeds(true));
+    let mut outlook = Outlook::default();
+    outlook.unreached_seeds = true;
+    alone.h.turn(1, |kv, _| kv.set_outlook(outlook));
     alone.h.run(millis(HOUR));
     assert_eq!((alone.h.site(1).state(), awaiting(&alone, 1)), (SyncState::Discovering, Some(Awaiting::Seeds)));
-    alone.h.turn(1, |kv, _| kv.set_awaiting_seeds(false));
+    alone.h.turn(1, |kv, _| kv.set_outlook(Outlook::default()));
     assert!(alone.until_converged(millis(5000)).is_some());
 
     let mut cluster = Cluster::new(3, 25, 0);

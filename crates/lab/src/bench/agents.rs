@@ -1,14 +1,15 @@
 //! A simulated cluster of default agents: encrypted and persistent, with history, endpoint state, aggregates and the key-value
-//! store. It also performs the tasks that an agent runs outside its protocols, such as recording its join in the history.
+//! store.
 
-use crate::cluster::{encryption_config, full_with, id, name, restore_replica, with_gauge};
-use bruit_kv::{HandoverState, Kv, SyncState};
+use crate::cluster::{encryption_config, full_with, id, name, report_seeds, with_gauge, with_replica};
+use bruit_kv::{Kv, SyncState};
 use bruit_node::Mode;
 use bruit_proto::{Change, PeerId, Peers};
 use bruit_sim::{Links, ProcessStart, Traffic, World};
-use bruit_stacks::history::{self, Operation};
+use bruit_stacks::history;
+use bruit_stacks::lifecycle::{self, DEFAULT_HANDOVER_TIMEOUT, Departure, Phase};
 use bruit_stacks::{CoreConfig, Event, Full, FullEvent};
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -16,16 +17,6 @@ use std::time::Duration;
 pub(super) const TICK: Duration = Duration::from_millis(1);
 /// The time limit for convergence, and for traffic to return to idle.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(300);
-/// The interval at which an agent retries to append to the history.
-const APPEND_RETRY_INTERVAL: Duration = Duration::from_millis(100);
-/// The interval at which an agent checks whether it has reached its seed.
-const SEED_CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// How long a leaving agent waits for the handover of its key-value data.
-const HANDOVER_TIMEOUT: Duration = Duration::from_secs(8);
-/// How long a leaving agent waits for a peer to store its history entry.
-const RECORD_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a leaving agent waits for its peers to acknowledge the leave.
-const LEAVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The window in which traffic is compared with that of the previous window, while the idle rate is unknown.
 const SETTLE_WINDOW: Duration = Duration::from_secs(10);
 /// The window in which traffic is compared with the idle rate.
@@ -91,12 +82,6 @@ impl Convergence {
 pub(super) struct Process {
     /// Whether its join is not in the history yet.
     is_unrecorded: bool,
-    /// Whether it has not met a peer yet, and must record its join when it does.
-    is_new: bool,
-    /// Whether it has passed its newest history entry to a peer.
-    has_shared_history: bool,
-    /// Whether its graceful leave has ended.
-    is_gone: bool,
     /// The number of user events that it has delivered.
     pub(super) delivered: u32,
 }
@@ -112,10 +97,6 @@ pub(super) struct Agents {
     pub(super) false_deaths: u32,
     /// Called with the virtual time, after each tick.
     pub(super) on_tick: Box<dyn FnMut(Duration)>,
-    /// The due time, host and operation of each append that the history has refused.
-    appends: VecDeque<(Duration, u32, Operation)>,
-    /// The due time, host and seed of each node that has not reached its seed.
-    seed_checks: VecDeque<(Duration, u32, u32)>,
 }
 
 impl Agents {
@@ -124,11 +105,14 @@ impl Agents {
         let make = |start: ProcessStart<'_>| {
             let encryption = Some(encryption_config(start.seed, Mode::Require));
             full_with(&start, &CoreConfig::default(), &name(start.node), encryption, |full| {
-                let mut replica = restore_replica(id(start.node), start.disk);
+                let restored = start.disk.restored();
+                let mut lifecycle = lifecycle::Config::default();
                 // Only the first process of the cluster has no seed.
-                replica.set_awaiting_seeds((start.node, start.life) != (0, 0));
-                let full = full.with_state(Default::default(), &start.disk.restored());
-                with_gauge(full, ("load1", 1.0), Box::new(drop)).with_kv(replica, Box::new(drop))
+                lifecycle.has_seeds = (start.node, start.life) != (0, 0);
+                lifecycle.may_be_seed = true;
+                lifecycle.records_join = lifecycle.has_seeds && restored.is_empty();
+                let full = full.with_lifecycle(lifecycle, Box::new(drop)).with_state(Default::default(), &restored);
+                with_replica(with_gauge(full, ("load1", 1.0), Box::new(drop)), start.disk, Box::new(drop))
             })
         };
         Agents {
@@ -138,8 +122,6 @@ impl Agents {
             stopped: BTreeSet::new(),
             false_deaths: 0,
             on_tick: Box::new(drop),
-            appends: VecDeque::new(),
-            seed_checks: VecDeque::new(),
         }
     }
 
@@ -152,13 +134,10 @@ impl Agents {
 
     /// Starts an agent that joins through `seed`.
     pub(super) fn start(&mut self, node: u32, seed: u32) {
-        let is_new = self.world.start_count(node) == 0;
-        self.processes[node as usize] = Process { is_new, is_unrecorded: is_new, ..Process::default() };
+        self.processes[node as usize] = Process { is_unrecorded: self.world.start_count(node) == 0, ..Process::default() };
         self.world.start(node);
         self.running.insert(node);
-        let contact = self.world.contact(node, seed);
-        self.world.command(node, |full, cx| full.set_seeds(cx, &[contact]));
-        self.seed_checks.push_back((self.world.now() + SEED_CHECK_INTERVAL, node, seed));
+        report_seeds(&mut self.world, node, &[seed]);
     }
 
     /// Ends a process with [`World::kill`] or [`World::unplug`].
@@ -166,45 +145,20 @@ impl Agents {
         end(&mut self.world, node);
         self.running.remove(&node);
         self.stopped.insert(id(node));
-        self.appends.retain(|(_, host, _)| *host != node);
-        self.seed_checks.retain(|(_, host, _)| *host != node);
     }
 
     /// Stops agents gracefully, as a signal does.
     pub(super) fn leave(&mut self, nodes: &Range<u32>) {
-        for node in nodes.clone() {
-            self.world.command(node, |full, cx| full.in_kv(cx, |kv, cx| kv.hand_over(cx, HANDOVER_TIMEOUT)));
-        }
-        self.until_all_of(nodes, HANDOVER_TIMEOUT, |agents, node| agents.kv(node).handover() != Some(HandoverState::Running));
-        nodes.clone().for_each(|node| self.append(node, Operation::Leave));
-        self.until_all_of(nodes, RECORD_TIMEOUT, |agents, node| agents.processes[node as usize].has_shared_history);
+        let request =
+            Departure { handover: Some(DEFAULT_HANDOVER_TIMEOUT), stays_on_failure: false, requester: "a signal".into() };
         for node in nodes.clone() {
             self.stopped.insert(id(node));
-            self.world.command(node, |full, cx| full.leave(cx));
+            self.world.command(node, |full, cx| full.depart(cx, request.clone()));
         }
-        self.until_all_of(nodes, LEAVE_TIMEOUT, |agents, node| agents.processes[node as usize].is_gone);
-        nodes.clone().for_each(|node| self.stop(node, World::kill));
-    }
-
-    /// Records an operation on `node` in its history, as soon as the history accepts it.
-    fn append(&mut self, node: u32, operation: Operation) {
-        self.processes[node as usize].has_shared_history = false;
-        let outcome = self.world.command(node, |full, cx| full.append(cx, operation, &name(node), "a signal"));
-        if outcome.is_err() {
-            self.appends.push_back((self.world.now() + APPEND_RETRY_INTERVAL, node, operation));
+        self.until_all_of(nodes, TIMEOUT, |agents, node| agents.world.protocol(node).lifecycle().status().phase == Phase::Left);
+        for node in nodes.clone() {
+            self.stop(node, |world, node| _ = world.stop(node));
         }
-    }
-
-    fn check_seed(&mut self, node: u32, seed: u32) {
-        if self.world.protocol(node).swim().member(id(seed)).is_none() {
-            return self.seed_checks.push_back((self.world.now() + SEED_CHECK_INTERVAL, node, seed));
-        }
-        self.world.command(node, |full, cx| {
-            full.in_kv(cx, |kv, cx| {
-                kv.set_awaiting_seeds(false);
-                kv.poll(cx);
-            })
-        });
     }
 
     /// Advances virtual time by one [`TICK`].
@@ -213,32 +167,17 @@ impl Agents {
         for emitted in self.world.take_events() {
             self.observe(emitted.node, &emitted.event);
         }
-        let now = self.world.now();
-        while let Some((_, node, operation)) = self.appends.front().copied().filter(|(due, ..)| *due <= now) {
-            self.appends.pop_front();
-            self.append(node, operation);
-        }
-        while let Some((_, node, seed)) = self.seed_checks.front().copied().filter(|(due, ..)| *due <= now) {
-            self.seed_checks.pop_front();
-            self.check_seed(node, seed);
-        }
-        (self.on_tick)(now);
+        (self.on_tick)(self.world.now());
     }
 
     fn observe(&mut self, node: u32, event: &FullEvent) {
         let process = &mut self.processes[node as usize];
         match event {
-            FullEvent::Core(Event::Joined { .. } | Event::Member { change: Change::Up, .. }) if process.is_new => {
-                process.is_new = false;
-                self.append(node, Operation::Join);
-            }
             FullEvent::Core(Event::Member { peer, change: Change::Down }) if !self.stopped.contains(peer) => {
                 self.false_deaths += 1
             }
             FullEvent::Core(Event::Delivered(_)) => process.delivered += 1,
-            FullEvent::Core(Event::Gone) => process.is_gone = true,
             FullEvent::Own(history::Event::Stored(_)) => process.is_unrecorded = false,
-            FullEvent::Own(history::Event::Shared(_)) => process.has_shared_history = true,
             _ => {}
         }
     }

@@ -15,13 +15,13 @@ use super::sums::{self, QueryResults};
 use super::verdict::Verdict;
 use super::violation::{Invariant, Violation};
 use crate::case::{Act, Case};
-use crate::cluster::{encryption_config, full_with, id, join, name, with_gauge, with_replica};
+use crate::cluster::{encryption_config, full_with, id, join, name, report_seeds, with_gauge, with_replica};
 use bruit_events::Filter;
 use bruit_node::Mode;
 use bruit_proto::{PeerId, Rng, Tags};
 use bruit_sim::{Links, Traffic, World};
 use bruit_stacks::history::Operation;
-use bruit_stacks::{CoreConfig, Full, Membership};
+use bruit_stacks::{CoreConfig, Full, Membership, lifecycle};
 use bruit_swim as swim;
 use clients::KvClients;
 use ring::Rings;
@@ -44,6 +44,8 @@ struct ProcessState {
     since: Duration,
     member_since: Option<Duration>,
     leaving: bool,
+    /// When its seeds were last looked up. A process with a duplicate name has no seeds.
+    looked_up_at: Option<Duration>,
 }
 
 /// A case in progress: the simulated cluster and the state of all invariant checks.
@@ -111,6 +113,10 @@ impl<'a> Run<'a> {
             let gauge = (sums::GAUGE, sums::gauge_value(id(name_of)));
             let encryption = sealed.then(|| encryption_config(birth.seed, Mode::Require));
             full_with(&birth, &config, &name(name_of), encryption, |full| {
+                let mut lifecycle = lifecycle::Config::default();
+                lifecycle.has_seeds = name_of == host;
+                lifecycle.may_be_seed = true;
+                let full = full.with_lifecycle(lifecycle, Box::new(drop));
                 if partial {
                     return full.with_membership(Membership::Partial, Arc::default());
                 }
@@ -208,7 +214,7 @@ impl<'a> Run<'a> {
             Some(self.case.end()),
         ];
         let until = boundaries.into_iter().flatten().min().unwrap_or(now).max(now + Duration::from_micros(1));
-        self.check_seeds();
+        self.look_up_seeds();
         self.world.run(until - now);
         self.collect_events()?;
         self.run_periodic_checks(now)?;
@@ -352,7 +358,6 @@ impl<'a> Run<'a> {
         self.world.start(node);
         self.on_process_start(node, wipe);
         self.on_replica_start(node);
-        self.check_seeds_of(node);
         self.left.retain(|left| *left != id(name_of));
         self.pending_changes.forget(id(name_of));
         // A process with a duplicate name joins through all other hosts, because the original holder of the name would treat
@@ -362,9 +367,28 @@ impl<'a> Run<'a> {
             false => (0..self.case.nodes).filter(|host| ![node, name_of].contains(host)).collect(),
         };
         join(&mut self.world, node, &through);
+        let since = self.world.now();
+        let looked_up_at = (name_of == node).then_some(since);
+        if looked_up_at.is_some() {
+            report_seeds(&mut self.world, node, &self.case.seeds);
+        }
         self.processes[node as usize] =
-            Some(ProcessState { id: id(name_of), since: self.world.now(), member_since: None, leaving: false });
+            Some(ProcessState { id: id(name_of), since, member_since: None, leaving: false, looked_up_at });
         self.record_self_reports();
+    }
+
+    /// Plays the name service: passes the nodes the current addresses of their seeds, as often as they ask.
+    fn look_up_seeds(&mut self) {
+        let now = self.world.now();
+        for node in 0..self.case.nodes {
+            if self.can_act(node)
+                && let Some(ProcessState { looked_up_at: Some(at), .. }) = &mut self.processes[node as usize]
+                && now >= *at + self.world.protocol(node).lookup_interval()
+            {
+                *at = now;
+                report_seeds(&mut self.world, node, &self.case.seeds);
+            }
+        }
     }
 
     /// Collects the coverage marks of a running process. Called before the process ends, so that none are lost.

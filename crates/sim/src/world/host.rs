@@ -105,6 +105,16 @@ where
         streams.end(&mut net);
     }
 
+    /// Ends the process after its pending writes, and returns its node.
+    pub(crate) fn exit(&mut self, at: u64, shared: &mut Shared<P::Event>) -> Option<Node<P>> {
+        for (_, batch) in self.writing.drain(..) {
+            _ = self.disk.persist(batch);
+        }
+        let node = self.node.take();
+        self.stop(at, shared);
+        node
+    }
+
     /// Runs a command in the process, which must be running.
     pub(crate) fn command<R>(&mut self, at: u64, shared: &mut Shared<P::Event>, f: impl FnOnce(&mut Node<P>, Now) -> R) -> R {
         let now = self.clock.read(at);

@@ -2,6 +2,7 @@
 //! may hold data.
 
 use super::Beside;
+use crate::lifecycle::Lifecycle;
 use bruit_kv::Outlook;
 use bruit_proto::{Change, Context, Duration, Peers, Protocol, Time};
 use bruit_swim::Status;
@@ -24,7 +25,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
 
     /// Returns whether the node has joined a cluster with partial membership. Its nodes run no store and never become live
     /// members here, so neither the seeds nor the members known to an earlier process are worth waiting for.
-    pub fn has_partial_neighbours(&self) -> bool {
+    pub(crate) fn has_partial_neighbours(&self) -> bool {
         self.core.view().is_some_and(|view| view.neighbours().any(|card| !self.core.swim().contains(card.id())))
     }
 
@@ -32,7 +33,9 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
         let (swim, mut outlook) = (self.core.swim(), Outlook::default());
         let is_among_partial = self.has_partial_neighbours();
         outlook.members = swim.len();
-        outlook.joining = swim.is_joining() && !is_among_partial;
+        let lifecycle = self.lifecycle.get().filter(|_| !is_among_partial);
+        outlook.joining = (swim.is_joining() && !is_among_partial) || lifecycle.is_some_and(Lifecycle::is_searching);
+        outlook.unreached_seeds = lifecycle.is_some_and(|lifecycle| !lifecycle.has_reached_seeds());
         for member in swim.members().skip(1).filter(|member| !self.kv.peers.contains(member.id())) {
             let (peer, state) = (member.id(), self.also.get().zip(self.state_hooks.as_ref()));
             let is_known = state.is_some_and(|(also, state_hooks)| (state_hooks.has_state)(also, peer));

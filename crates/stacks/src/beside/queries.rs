@@ -1,6 +1,6 @@
 //! Connects queries to membership, which carries their probes, and to direct messages, which carry requests and answers.
 
-use super::Beside;
+use super::{Beside, Host};
 use crate::query::{Counters, InvalidQuery, Listener, Outcome, Query, QueryId, Started};
 use bruit_proto::{Context, Origin, PeerId, Protocol, StreamId};
 use bruit_query::{Delivery, Event, Outgoing, PORT, Queries, Transfer};
@@ -13,10 +13,30 @@ use std::collections::BTreeMap;
 const PROBE_SEQ: u32 = u32::MAX;
 
 /// The state that the stack keeps for queries.
-pub(super) struct QueryHost {
+struct QueryHost {
     listener: Box<dyn Listener>,
     /// The direct messages in flight. The protocol limits their number.
     transfers: BTreeMap<StreamId, Transfer>,
+}
+
+impl<Q: Protocol, R: Protocol> Host<Beside<Q, R>> for QueryHost {
+    fn on_direct_message(
+        &mut self,
+        stack: &mut Beside<Q, R>,
+        cx: &mut Context<'_, Beside<Q, R>>,
+        event: &unicast::Event,
+    ) -> Option<bool> {
+        match event {
+            unicast::Event::Came(_, from, DirectMessage { port: PORT, payload }) => {
+                stack.call_queries(cx, |queries, cx| queries.on_direct_message(cx, *from, payload))
+            }
+            unicast::Event::Came(..) => None,
+            unicast::Event::Done(stream, result) => {
+                stack.report_transfer(cx, self.transfers.remove(stream)?, *result);
+                Some(true)
+            }
+        }
+    }
 }
 
 impl<Q: Protocol, R: Protocol> Beside<Q, R> {
@@ -24,7 +44,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
     #[must_use]
     pub fn with_queries(mut self, listener: Box<dyn Listener>) -> Self {
         self.queries.protocol = Some(Queries::new(&self.core.swim().me().record));
-        self.query_host = Some(QueryHost { listener, transfers: BTreeMap::new() });
+        self.add_host(QueryHost { listener, transfers: BTreeMap::new() });
         self.unicast.protocol.get_or_insert_with(Unicast::default);
         self
     }
@@ -32,11 +52,17 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
     /// Starts a query, whose replies the listener receives in later turns. Returns `None` if queries are not enabled.
     ///
     /// # Errors
-    /// Fails if the query exceeds a limit or matches no live member, or if this node has partial membership.
+    /// Fails if the query exceeds a limit or matches no live member, or if this node has partial membership. While the node is
+    /// not in contact with its cluster, only members that the query names can be asked.
     pub fn query(&mut self, cx: &mut Context<'_, Self>, query: Query) -> Option<Result<Started, InvalidQuery>> {
         let swim = self.core.swim();
         if swim.is_partial() {
             return self.queries.get().map(|_| Err(InvalidQuery::PartialMembership));
+        }
+        let is_live = |name: &String| swim.member(PeerId::named(name)).is_some_and(|member| member.is_live());
+        let needs_cluster = !query.named_members().is_some_and(|names| names.iter().all(is_live));
+        if needs_cluster && self.lifecycle.get().is_some_and(|lifecycle| lifecycle.status().wait.is_some()) {
+            return self.queries.get().map(|_| query.check().and(Err(InvalidQuery::NoCluster)));
         }
         let members: Vec<_> = swim.members().map(|member| (member.status, member.record.clone())).collect();
         let live = members.iter().filter(|(status, _)| status.is_live()).map(|(_, record)| &**record);
@@ -66,37 +92,19 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
         self.queries.get().map_or(0, Queries::in_progress)
     }
 
-    /// Passes the probes of queries and their acks to that protocol, and all other messages to membership.
-    pub(super) fn on_swim_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: swim::Message) {
-        let handled = match (&message, from.peer, from.path.stream()) {
+    /// Handles a message of membership if it is the probe of a query, or the ack of a node without queries.
+    pub(super) fn offer_to_queries(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: &swim::Message) -> Option<()> {
+        match (message, from.peer, from.path.stream()) {
             (swim::Message::Ping { seq: PROBE_SEQ, .. }, _, None) => self.call_queries(cx, |it, cx| it.on_probe(cx, from)),
             (swim::Message::Ack { seq: PROBE_SEQ, .. }, Some(peer), None) => {
                 self.call_queries(cx, |it, cx| it.on_unsupported(cx, peer))
             }
             _ => None,
-        };
-        if handled.is_none() {
-            self.call_swim(cx, |swim, cx| swim.on_message(cx, from, message));
-        }
-    }
-
-    /// Handles an event of direct messages, and returns whether it is accepted. Returns `None` if it does not concern queries.
-    pub(super) fn offer_to_queries(&mut self, cx: &mut Context<'_, Self>, event: &unicast::Event) -> Option<bool> {
-        match event {
-            unicast::Event::Came(_, from, DirectMessage { port: PORT, payload }) => {
-                self.call_queries(cx, |queries, cx| queries.on_direct_message(cx, *from, payload))
-            }
-            unicast::Event::Came(..) => None,
-            unicast::Event::Done(stream, result) => {
-                let transfer = self.query_host.as_mut()?.transfers.remove(stream)?;
-                self.report_transfer(cx, transfer, *result);
-                Some(true)
-            }
         }
     }
 
     pub(super) fn on_query_event(&mut self, cx: &mut Context<'_, Self>, event: Event) {
-        let Some(QueryHost { listener, .. }) = &mut self.query_host else { return };
+        let Some(QueryHost { listener, .. }) = self.host_mut() else { return };
         match event {
             Event::Probe(member) => {
                 self.call_swim(cx, |swim, cx| cx.send(member, swim::Message::Ping { seq: PROBE_SEQ, digest: swim.digest() }));
@@ -120,7 +128,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
         }
         let message = DirectMessage { port: PORT, payload };
         let sent = self.call_unicast(cx, |unicast, cx| unicast.send_unmetered(cx, to, message, timeout));
-        match (sent.expect("queries enable direct messages"), &mut self.query_host) {
+        match (sent.expect("queries enable direct messages"), self.host_mut::<QueryHost>()) {
             (Ok(stream), Some(host)) => _ = host.transfers.insert(stream, transfer),
             (sent, _) => self.report_transfer(cx, transfer, sent.map(drop)),
         }

@@ -5,6 +5,7 @@
 
 use super::availability::{Availability, Phase, STATE_TIMEOUT, is_complete};
 use super::{Catalog, Instance, Service, encoding};
+use crate::lifecycle::Lifecycle;
 use crate::{Event, FullEvent};
 use bruit_proto::{Duration, PeerId, Record, Time};
 use bruit_state::{self as state, HeartBeat, State};
@@ -18,10 +19,11 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 
 /// What the catalog is derived from.
 #[derive(Clone, Copy)]
-struct Sources<'a> {
-    swim: &'a Swim,
-    state: &'a State,
-    now: Time,
+pub(super) struct Sources<'a> {
+    pub(super) swim: &'a Swim,
+    pub(super) state: &'a State,
+    pub(super) lifecycle: &'a Lifecycle,
+    pub(super) now: Time,
 }
 
 /// What endpoint state shows about one instance.
@@ -57,7 +59,7 @@ struct Restart {
     heartbeat: Option<HeartBeat>,
 }
 
-pub(crate) struct Tracker {
+pub(super) struct Tracker {
     catalog: Catalog,
     availability: Availability,
     /// The members that the catalog lists as up.
@@ -77,10 +79,10 @@ pub(crate) struct Tracker {
 }
 
 impl Tracker {
-    pub(super) fn new(stale_for: Duration, has_seeds: bool) -> Tracker {
+    pub(super) fn new(stale_for: Duration) -> Tracker {
         Tracker {
             catalog: Catalog::empty(),
-            availability: Availability::new(stale_for, has_seeds),
+            availability: Availability::new(stale_for),
             members: BTreeMap::new(),
             instances: BTreeMap::new(),
             count_up: 0,
@@ -106,10 +108,6 @@ impl Tracker {
         self.count_up
     }
 
-    pub(super) fn set_awaiting_seeds(&mut self, is_awaiting: bool) -> bool {
-        self.availability.set_awaiting_seeds(is_awaiting)
-    }
-
     /// Notes what an event has changed, for the next call of [`advance`](Tracker::advance).
     pub(super) fn observe(&mut self, event: &FullEvent) {
         match event {
@@ -122,20 +120,21 @@ impl Tracker {
     }
 
     /// Applies the changes of a turn. Returns whether the result of [`catalog`](Tracker::catalog) has changed.
-    pub(super) fn advance(&mut self, swim: &Swim, state: &State, now: Time) -> bool {
-        let (sources, me, before) = (Sources { swim, state, now }, swim.me(), self.availability.phase());
-        let local = Some((me.record.digest(), swim.is_leaving()));
+    pub(super) fn advance(&mut self, sources: Sources<'_>) -> bool {
+        let me = sources.swim.me();
+        let before = self.availability.phase();
+        let local = Some((me.record.digest(), sources.swim.is_leaving()));
         if std::mem::replace(&mut self.local, local) != local {
             self.update_member(sources, me.id());
         }
         for peer in std::mem::take(&mut self.changed_members).into_iter().filter(|peer| *peer != me.id()) {
-            self.availability.on_member(swim, peer, self.members.contains_key(&peer), now);
+            self.availability.on_member(sources, peer, self.members.contains_key(&peer));
             self.update_member(sources, peer);
         }
         for (peer, name) in std::mem::take(&mut self.changed_keys) {
             self.update_instance(sources, peer, &name);
         }
-        let mut due = self.availability.advance(swim, state, now);
+        let mut due = self.availability.advance(sources);
         self.add_due_members(sources, &mut due);
         for peer in due {
             self.update_member(sources, peer);

@@ -2,12 +2,13 @@
 
 use super::{Config, RingStatus};
 use crate::Full;
-use crate::beside::{RingHost, at};
+use crate::beside::{Host, at};
+use crate::lifecycle::Phase;
 use bruit_proto::{Context, Duration, PeerId, Peers, Restored, Time};
 use bruit_ring::control::{Control, Discovery, FAULT_DURATION, Role};
 use bruit_state::Refused;
 use bruit_swim::Member;
-use bruit_unicast::DirectMessage;
+use bruit_unicast::{self as unicast, DirectMessage};
 use std::sync::Arc;
 
 /// The port of direct messages that drain their receiver. The payload is the duration in milliseconds, in 64 bits.
@@ -24,21 +25,27 @@ pub fn drain_message(within: Duration) -> [u8; 8] {
 /// How long the endpoint state of a new member is awaited: ten rounds of its gossip.
 const STATE_TIMEOUT: Duration = Duration::from_secs(10);
 
-struct Host {
+struct RingHost {
     config: Arc<Config>,
     reported: Role,
 }
 
-impl RingHost<Full> for Host {
-    fn on_direct_message(&mut self, full: &mut Full, cx: &mut Context<'_, Full>, letter: &DirectMessage) -> Option<bool> {
-        (letter.port == DRAIN_PORT).then(|| {
-            let Ok(millis) = letter.payload[..].try_into() else { return false };
-            let within = Duration::from_millis(u64::from_be_bytes(millis));
-            full.with_ring_control(cx, |control, cx| control.command(cx, RingStatus::Leaving, Some(within))).is_some()
-        })
+impl Host<Full> for RingHost {
+    fn on_direct_message(&mut self, full: &mut Full, cx: &mut Context<'_, Full>, event: &unicast::Event) -> Option<bool> {
+        let unicast::Event::Came(_, _, DirectMessage { port: DRAIN_PORT, payload }) = event else { return None };
+        let Ok(millis) = payload[..].try_into() else { return Some(false) };
+        let within = Duration::from_millis(u64::from_be_bytes(millis));
+        Some(full.with_ring_control(cx, |control, cx| control.command(cx, RingStatus::Leaving, Some(within))).is_some())
     }
 
-    fn advance(&mut self, full: &mut Full, cx: &mut Context<'_, Full>) -> bool {
+    fn advance(&mut self, full: &mut Full, cx: &mut Context<'_, Full>) {
+        self.carry_out(full, cx);
+    }
+}
+
+impl RingHost {
+    /// Carries out the decisions of ring control. Returns `false` if endpoint state refused one.
+    fn carry_out(&mut self, full: &mut Full, cx: &mut Context<'_, Full>) -> bool {
         let is_tick = full.control_mut().take_tick();
         if full.swim().is_leaving() {
             full.control_mut().on_departure();
@@ -79,7 +86,7 @@ impl Full {
     ) -> Full {
         let control = Control::new(configured, &restored.part::<at::RingControl<Full>>());
         self.ring_control.install(control, Box::new(move |role| listener(&role)));
-        self.ring_host = Some(Box::new(Host { config, reported: Role::default() }));
+        self.add_host(RingHost { config, reported: Role::default() });
         self
     }
 
@@ -93,7 +100,7 @@ impl Full {
 
     /// Returns the node's ring control, if it is a member of the ring.
     pub fn ring_control(&self) -> Option<&Control> {
-        self.ring_control.get().filter(|_| self.ring_host.is_some())
+        self.ring_control.get().filter(|_| self.host::<RingHost>().is_some())
     }
 
     /// Returns whether the node has discovered the cluster, and has the endpoint state of each member that has come up in the
@@ -102,13 +109,6 @@ impl Full {
         let is_new = |peer| self.swim().member(peer).is_some_and(|member| now.since(member.since) < STATE_TIMEOUT);
         self.ring_control().is_some_and(Control::is_discovered)
             && self.live_others().all(|peer| self.has_state_of(peer) || !is_new(peer))
-    }
-
-    /// Calls [`Control::set_awaiting_seeds`]. It takes effect at the end of the node's next turn.
-    pub fn set_ring_awaiting_seeds(&mut self, is_awaiting: bool) {
-        if let Some(control) = self.ring_control.get_mut() {
-            control.set_awaiting_seeds(is_awaiting);
-        }
     }
 
     /// Requests a ring status for this node, and returns the status that it will publish. See [`Control::command`].
@@ -129,11 +129,11 @@ impl Full {
         }
         let wanted =
             self.with_ring_control(cx, |control, cx| control.command(cx, status, drain)).expect("the node is a ring member");
-        if self.advance_ring(cx) {
+        if self.with_host(cx, RingHost::carry_out) == Some(true) {
             return Ok(wanted);
         }
         self.with_ring_control(cx, Control::withdraw);
-        self.advance_ring(cx);
+        self.drain(cx);
         Err(if self.state().is_some_and(|state| state.is_running()) { Refused::Full } else { Refused::Stopped })
     }
 
@@ -147,8 +147,19 @@ impl Full {
     }
 
     fn discovery(&self) -> Discovery {
-        if self.swim().is_empty() {
-            return if self.swim().is_joining() { Discovery::Joining } else { Discovery::Alone };
+        let lifecycle = self.lifecycle();
+        let is_alone = self.swim().is_empty();
+        // A node that restarts without its members and has no seed to wait for owns its slots, as in a partition.
+        let has_cluster = match lifecycle.link_phase() {
+            Phase::Member => !self.swim().is_joining(),
+            Phase::CutOff => !lifecycle.has_other_seeds(),
+            _ => false,
+        };
+        if !has_cluster {
+            return Discovery::Joining;
+        }
+        if is_alone {
+            return Discovery::Alone;
         }
         if self.live_others().all(|peer| self.has_state_of(peer)) { Discovery::Complete } else { Discovery::Partial }
     }

@@ -9,11 +9,8 @@ use bruit_sim::{Links, ProcessStart, World, id, name};
 use bruit_stacks::beside::Event;
 use bruit_stacks::history::{self, Operation};
 use bruit_stacks::{CoreConfig, Full};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The interval at which the library retries recording a join.
-const RECORD_RETRY: Duration = Duration::from_millis(100);
 const STEP: Duration = Duration::from_millis(10);
 /// The time after which a cluster is idle again.
 const WINDOW: Duration = Duration::from_secs(12);
@@ -57,15 +54,15 @@ struct Cost {
 struct Cluster {
     world: World<Full>,
     levels: Vec<Level>,
-    /// The nodes that have yet to record their join, with the time of their next attempt.
-    unrecorded: BTreeMap<u32, Duration>,
+    /// The nodes that record their join.
+    recording: Vec<u32>,
 }
 
 impl Cluster {
     fn new(levels: Vec<Level>, seed: u64, links: Links) -> Cluster {
         let of = levels.clone();
         let world = World::new(levels.len() as u32, seed, links, move |birth| node(&birth, of[birth.node as usize]));
-        Cluster { world, levels, unrecorded: BTreeMap::new() }
+        Cluster { world, levels, recording: Vec::new() }
     }
 
     fn running(&self, least: Level) -> impl Iterator<Item = u32> {
@@ -79,7 +76,8 @@ impl Cluster {
             let contact = self.world.contact(i, seed);
             self.world.command(i, |full, cx| full.join(cx, &[contact]));
             if self.levels[i as usize] >= Level::History {
-                self.unrecorded.insert(i, Duration::ZERO);
+                self.world.command(i, |full, cx| full.record_join(cx, name(i).into()));
+                self.recording.push(i);
             }
         }
     }
@@ -87,14 +85,6 @@ impl Cluster {
     fn step(&mut self) {
         self.world.run(STEP);
         self.world.take_events();
-        let (now, world) = (self.world.now(), &mut self.world);
-        self.unrecorded.retain(|i, due| {
-            if now < *due || world.protocol(*i).swim().is_empty() {
-                return true;
-            }
-            *due = now + RECORD_RETRY;
-            world.command(*i, |full, cx| full.append(cx, Operation::Join, &name(*i), &name(*i))).is_err()
-        });
     }
 
     fn has_members(&self) -> bool {
@@ -111,7 +101,8 @@ impl Cluster {
     fn has_history(&self) -> bool {
         let digest = |i| self.world.protocol(i).history().log().digest();
         let is_stored = |i| self.world.protocol(i).history().is_quiet();
-        self.unrecorded.is_empty() && self.running(Level::Membership).all(|i| is_stored(i) && digest(i) == digest(0))
+        let has_all_joins = self.world.protocol(0).history().log().len() >= self.recording.len();
+        has_all_joins && self.running(Level::Membership).all(|i| is_stored(i) && digest(i) == digest(0))
     }
 
     /// Starts the given nodes, `gap` apart, and runs until the cluster is idle.

@@ -355,17 +355,3 @@ fn suspicion_of_a_dead_member_emits_up_first() {
     c.h.turn(1, |s, cx| s.on_message(cx, from, suspect));
     assert_eq!(c.h.events(1), [Event::Peer { peer, change: Change::Up }, Event::Suspected { peer, by }]);
 }
-
-#[test]
-fn seed_that_left_and_restarts_without_state_is_found_within_seconds() {
-    let mut c = Cluster::new(4, 15);
-    (2..=4).for_each(|i| c.h.turn(i, |s, cx| s.set_seeds(cx, &[PeerId::contact(1)])));
-    c.until(secs(10), Cluster::agree).expect("all nodes join");
-    for _ in 0..3 {
-        c.h.run(secs(5));
-        c.h.turn(1, |s, cx| s.leave(cx));
-        c.h.run(secs(3));
-        c.restart(1);
-        c.until(secs(5), Cluster::agree).expect("the members ping their seed");
-    }
-}

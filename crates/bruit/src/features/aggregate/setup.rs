@@ -33,7 +33,7 @@ impl Builder {
 impl Node {
     /// Returns a handle to [cluster-wide aggregates](crate::aggregate), which [`Builder::aggregate`] enables.
     pub fn aggregate(&self) -> Aggregates<'_> {
-        Aggregates { handle: self.handle(), listeners: self.extension() }
+        Aggregates { node: self, listeners: self.extension() }
     }
 }
 

@@ -1,6 +1,6 @@
 //! Enables the key-value store on a node.
 
-use super::{ChangeSender, Config, Database, Waiters, memory, seed_check};
+use super::{ChangeSender, Config, Database, Waiters, memory};
 use crate::features::state::setup::Announced;
 use crate::features::{Feature, Plan, Prepared};
 use crate::node::Node;
@@ -12,12 +12,8 @@ use bruit_proto::{PeerId, Restored};
 use bruit_stacks::Full;
 use bruit_stacks::Membership;
 use bruit_stacks::kv::Kv;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
-
-/// How long [`Node::leave`] waits for other replicas to take over the data.
-const HANDOVER_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// The memory that the node may use, in bytes.
 #[derive(Debug)]
@@ -54,16 +50,11 @@ impl Node {
     }
 }
 
-impl Extension for Arc<Waiters> {
-    fn before_leave<'a>(&self, node: &'a Node) -> Pin<Box<dyn Future<Output = ()> + Send + 'a>> {
-        Box::pin(async move { _ = node.kv().hand_over(HANDOVER_TIMEOUT).await })
-    }
-}
+impl Extension for Arc<Waiters> {}
 
 struct Setup {
     config: Arc<Config>,
     memory_limit: u64,
-    seeds: Vec<String>,
     /// The replica, from when it is restored until it is installed.
     replica: Option<Kv>,
 }
@@ -74,12 +65,11 @@ pub(in crate::features) fn prepare(plan: &Plan<'_>) -> Prepared {
         return Err(StartError::Partial("the key-value store"));
     }
     config.check().map_err(|error| StartError::Kv(error.to_string()))?;
-    // A node without seeds starts a new cluster.
+    // A node without seeds creates the database as soon as it has started a new cluster.
     let alone = if plan.seeds.is_empty() { Duration::ZERO } else { config.alone };
     Ok(Some(Box::new(Setup {
         config: Arc::new(Config { disk: plan.has_disk, alone, ..Config::clone(config) }),
         memory_limit: plan.settings.get::<MemoryLimit>().map_or(u64::MAX, |limit| limit.0),
-        seeds: plan.seeds.to_vec(),
         replica: None,
     })))
 }
@@ -90,7 +80,6 @@ impl Feature for Setup {
         let replica = Kv::new(me, Arc::clone(&self.config), Full::take_kv(restored));
         let mut replica = replica.expect("the configuration was validated at startup");
         replica.limit_memory(memory::cap(self.memory_limit));
-        replica.set_awaiting_seeds(!self.seeds.is_empty());
         self.replica = Some(replica);
     }
 
@@ -98,11 +87,5 @@ impl Feature for Setup {
         let sender = ChangeSender(Arc::default());
         extensions.add(Arc::clone(&sender.0));
         full.with_kv(self.replica.take().expect("the replica was restored"), Box::new(move |event| sender.dispatch(&event)))
-    }
-
-    fn start(self: Box<Self>, node: &Node) {
-        if !self.seeds.is_empty() {
-            tokio::spawn(seed_check::run(node, self.seeds));
-        }
     }
 }

@@ -73,7 +73,7 @@ pub(in crate::features) fn prepare(plan: &Plan<'_>) -> Prepared {
         return Err(StartError::Partial("the ring"));
     }
     config.check(plan.tags)?;
-    Ok(Some(Box::new(Member { config, status: plan.settings.get().copied(), seeds: plan.seeds.to_vec(), tasks: None })))
+    Ok(Some(Box::new(Member { config, status: plan.settings.get().copied(), tasks: None })))
 }
 
 /// A node without the ring, which may have been a member before its restart.
@@ -89,7 +89,6 @@ impl Feature for NonMember {
 struct Member {
     config: Arc<Config>,
     status: Option<RingStatus>,
-    seeds: Vec<String>,
     /// The tasks, from when the ring is installed until the node starts.
     tasks: Option<Tasks>,
 }
@@ -102,12 +101,10 @@ impl Feature for Member {
         extensions.add(state);
         extensions.add(ReleaseSlots);
         let listener = Box::new(move |role: &Role| _ = role_sender.send_replace(role.clone()));
-        let mut full = full.with_ring(Arc::clone(&self.config), self.status, &local.restored, listener);
-        full.set_ring_awaiting_seeds(!self.seeds.is_empty());
-        full
+        full.with_ring(Arc::clone(&self.config), self.status, &local.restored, listener)
     }
 
     fn start(self: Box<Self>, node: &Node) {
-        self.tasks.expect("the ring was installed").spawn(node, self.seeds);
+        self.tasks.expect("the ring was installed").spawn(node);
     }
 }

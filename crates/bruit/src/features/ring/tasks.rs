@@ -1,10 +1,9 @@
-//! The tokio side of a ring member: it computes the ring off the node's task, resolves seeds and relays events. Decisions are
+//! The tokio side of a ring member: it computes the ring off the node's task and relays events. Decisions are
 //! made by the state machine in [`bruit_stacks::ring::control`]. No task here keeps the node running, and all end with it.
 
 use super::{Config, RingSnapshot, Role};
 use crate::node::Node;
 use crate::node::member_watch::affects_members;
-use crate::node::seeds::report_other_seeds;
 use crate::runtime::handle::CommandSender;
 use crate::runtime::subscribers::{Events, Subscribers};
 use crate::types::event::Event;
@@ -34,14 +33,10 @@ impl Tasks {
         (Tasks { config, snapshot: snapshot_sender, failed: failed_sender, role }, state)
     }
 
-    pub(super) fn spawn(self, node: &Node, seeds: Vec<String>) {
+    pub(super) fn spawn(self, node: &Node) {
         let commands = node.handle().commands().clone();
         tokio::spawn(compute(commands, self.config, node.events(), self.snapshot, self.failed));
         tokio::spawn(relay_health(self.role, Arc::clone(node.handle().subscribers())));
-        report_other_seeds(node, seeds, |full, _, has_others| {
-            full.set_ring_awaiting_seeds(has_others);
-            full.ring_control().is_some_and(|control| !control.is_discovered())
-        });
     }
 }
 

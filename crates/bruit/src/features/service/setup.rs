@@ -5,7 +5,6 @@ use crate::features::state::setup::{Required, is_in_use};
 use crate::features::{Feature, Plan, Prepared};
 use crate::node::Node;
 use crate::node::extension::{Extension, Extensions, FeatureSettings};
-use crate::node::seeds::report_other_seeds;
 use crate::node::settings::Builder;
 use crate::runtime::driver::Local;
 use crate::types::error::StartError;
@@ -84,7 +83,7 @@ pub(in crate::features) fn prepare(plan: &Plan<'_>) -> Prepared {
     }
     check_initial(&services, plan.settings.get::<Arc<state::Config>>().cloned().unwrap_or_default().value)?;
     let stale_for = plan.settings.get::<StaleFor>().map_or(DEFAULT_STALE_FOR, |setting| setting.0);
-    Ok(Some(Box::new(Setup { services, stale_for, seeds: plan.seeds.to_vec() })))
+    Ok(Some(Box::new(Setup { services, stale_for })))
 }
 
 /// A node with partial membership, which refuses all calls.
@@ -100,7 +99,6 @@ impl Feature for Partial {
 struct Setup {
     services: Vec<Service>,
     stale_for: Duration,
-    seeds: Vec<String>,
 }
 
 impl Feature for Setup {
@@ -108,10 +106,6 @@ impl Feature for Setup {
         let (sender, receiver) = watch::channel(None);
         extensions.add(Source(Ok(receiver)));
         let listener = Box::new(move |catalog| _ = sender.send_replace(catalog));
-        full.with_services(std::mem::take(&mut self.services), self.stale_for, !self.seeds.is_empty(), listener)
-    }
-
-    fn start(self: Box<Self>, node: &Node) {
-        report_other_seeds(node, self.seeds, Full::set_services_awaiting_seeds);
+        full.with_services(std::mem::take(&mut self.services), self.stale_for, listener)
     }
 }

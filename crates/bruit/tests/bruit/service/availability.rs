@@ -3,6 +3,7 @@
 use super::simulated::{Answer, STALE_FOR, answer, current, large_services, lossy, observe, secs, settle, web_cluster};
 use super::web;
 use bruit::stacks::Full;
+use bruit::stacks::lifecycle::{self, Seed};
 use bruit::testkit::{Cluster, converged};
 use bruit::{CoreConfig, Local};
 use std::sync::Arc;
@@ -62,7 +63,7 @@ fn separate_nodes(n: u32, stateless: &'static [&str]) -> Cluster {
         if stateless.contains(&local.record.name()) {
             return full;
         }
-        full.with_state(Arc::default(), &local.restored).with_services(vec![web()], STALE_FOR, false, Box::new(|_| {}))
+        full.with_state(Arc::default(), &local.restored).with_services(vec![web()], STALE_FOR, Box::new(|_| {}))
     };
     Cluster::with_protocol(n, make, |_, _, _| {})
 }
@@ -223,14 +224,17 @@ fn leaving_node_is_unavailable_at_once() {
 fn nodes_awaiting_seeds(n: u32) -> Cluster {
     let make = |local: &Local| {
         let full = Full::full(local.seed, CoreConfig::default(), Default::default(), Arc::clone(&local.record), &local.restored);
-        full.with_state(Arc::default(), &local.restored).with_services(vec![web()], STALE_FOR, true, Box::new(|_| {}))
+        let mut config = lifecycle::Config::default();
+        config.has_seeds = true;
+        let full = full.with_lifecycle(config, Box::new(drop));
+        full.with_state(Arc::default(), &local.restored).with_services(vec![web()], STALE_FOR, Box::new(|_| {}))
     };
     Cluster::with_protocol(n, make, |_, _, _| {})
 }
 
 fn set_seed(cluster: &mut Cluster, i: u32, seed: u32) {
-    let contact = cluster.world().contact(i, seed);
-    cluster.command(i, |full, cx| full.set_seeds(cx, &[contact]));
+    let seed = Seed::at(cluster.world().contact(i, seed), cluster.world().address(seed));
+    cluster.command(i, |full, cx| full.report_seeds(cx, &[seed]));
 }
 
 #[test]

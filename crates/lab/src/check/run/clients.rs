@@ -144,23 +144,6 @@ impl Run<'_> {
         }
     }
 
-    /// Updates for each unsynced replica whether its seeds have been reached, as the library does.
-    pub(super) fn check_seeds(&mut self) {
-        if self.case.kv {
-            (0..self.case.nodes).for_each(|node| self.check_seeds_of(node));
-        }
-    }
-
-    pub(super) fn check_seeds_of(&mut self, node: u32) {
-        let Some(kv) = self.kv(node).filter(|kv| kv.state() != SyncState::Synced && self.can_act(node)) else { return };
-        let swim = self.world.protocol(node).swim();
-        let is_reached = |seed: &u32| *seed == node || swim.member(id(*seed)).is_some_and(|member| member.is_live());
-        let is_awaiting = !self.case.seeds.iter().all(is_reached);
-        if is_awaiting != kv.is_awaiting_seeds() {
-            self.world.command(node, |full, cx| full.in_kv(cx, |kv, _| kv.set_awaiting_seeds(is_awaiting)));
-        }
-    }
-
     /// Checks that a replica which has become readable is complete (K1).
     ///
     /// It is compared with the other readable replicas of its database: the running ones, or else those on disks. If there are
@@ -196,7 +179,7 @@ impl Run<'_> {
         let mut readable = (0..self.case.nodes).filter_map(|other| self.kv(other)).filter(|kv| kv.state().is_readable());
         let has_data = |kv: &Kv| !kv.table().is_empty() || kv.table().tombstones() > 0;
         match kv.state() {
-            SyncState::Discovering => readable.next().is_none() && (kv.is_awaiting_seeds() || kv.outlook().failed_members),
+            SyncState::Discovering => readable.next().is_none() && (kv.outlook().unreached_seeds || kv.outlook().failed_members),
             _ => !readable.any(|other| (kv.id() == 0 || other.id() == kv.id()) && has_data(other)),
         }
     }
@@ -243,7 +226,7 @@ impl Run<'_> {
         let orphan = (0..self.case.nodes).find(|node| self.can_act(*node) && self.is_orphaned(*node));
         let Some(node) = orphan.or_else(|| (0..self.case.nodes).find(needs_merge)) else { return };
         self.log_line(None, || format!("operator runs merge at node {node}"));
-        let _ = self.world.command(node, |full, cx| full.in_kv(cx, |kv, cx| kv.merge(cx)));
+        let _ = self.world.command(node, |full, cx| full.merge_kv(cx));
         if let (Some(_), Some(kv)) = (orphan, self.world.protocol(node).kv()) {
             self.clients.accepted.insert(node);
             self.clients.model.on_synced_without_bootstrap(kv);

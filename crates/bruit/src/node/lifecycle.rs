@@ -1,0 +1,122 @@
+//! Whether the node has found its cluster, and leaving it. The decisions are made in [`bruit_stacks::lifecycle`].
+
+use crate::node::Node;
+use crate::types::error::{CallError, Stopped};
+use bruit_stacks::lifecycle::{DEFAULT_HANDOVER_TIMEOUT, Departure, Phase, Status};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, timeout};
+use tracing::warn;
+
+/// A timeout of zero is invalid.
+const MIN_TIME_LEFT: Duration = Duration::from_millis(1);
+
+impl Node {
+    /// Returns whether the node is searching for its cluster, is a member of it, is cut off from it or is leaving it.
+    pub fn lifecycle(&self) -> Status {
+        *self.lifecycle.borrow()
+    }
+
+    /// Waits until the [lifecycle](Node::lifecycle) satisfies `condition`, and returns that status.
+    ///
+    /// # Errors
+    /// Returns [`Stopped`] if the node stops first.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe.
+    pub async fn wait_for_lifecycle(&self, mut condition: impl FnMut(Status) -> bool) -> Result<Status, Stopped> {
+        let mut lifecycle = self.lifecycle.clone();
+        lifecycle.wait_for(|status| condition(*status)).await.map(|status| *status).map_err(|_| Stopped)
+    }
+
+    /// Waits until the node is in contact with its cluster, or has determined that it is the first node. The first seconds, in
+    /// which a node [listens](Status::is_listening) for its cluster, do not count towards `within`.
+    ///
+    /// # Errors
+    /// Returns [`CallError::NoCluster`] with the cause after `within`, or [`CallError::Stopped`].
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe.
+    pub async fn wait_for_cluster(&self, within: Duration) -> Result<(), CallError> {
+        self.time_left_with_cluster(within).await.map(drop)
+    }
+
+    /// Waits like [`wait_for_cluster`](Node::wait_for_cluster), and returns what is left of `within`.
+    pub(crate) async fn time_left_with_cluster(&self, within: Duration) -> Result<Duration, CallError> {
+        if self.wait_for_lifecycle(|status| !status.is_listening()).await?.wait.is_none() {
+            return Ok(within);
+        }
+        let start = Instant::now();
+        if let Ok(status) = timeout(within, self.wait_for_lifecycle(|status| status.wait.is_none())).await {
+            status?;
+        }
+        match self.lifecycle().wait.filter(|_| start.elapsed() >= within) {
+            Some(wait) => Err(CallError::NoCluster(wait)),
+            None => Ok(within.saturating_sub(start.elapsed()).max(MIN_TIME_LEFT)),
+        }
+    }
+
+    /// Leaves the cluster gracefully and stops the node.
+    ///
+    /// A node with a key-value store first hands its data over, for up to eight seconds, and then leaves even if that failed.
+    /// [`try_leave`](Node::try_leave) keeps the node running instead. The rest is as in [`leave_now`](Node::leave_now).
+    ///
+    /// # Errors
+    /// Returns [`Stopped`] if the node has stopped without handing its data over, before or during this call. Writes that only
+    /// this node had are then in its data directory, or lost; [`Status::handover_failed`] is set.
+    ///
+    /// # Cancel safety
+    /// Once this has been polled, the node completes the leave and stops by itself.
+    pub async fn leave(&self) -> Result<(), Stopped> {
+        let status = self.depart(Some(DEFAULT_HANDOVER_TIMEOUT), false).await?;
+        if status.handover_failed { Err(Stopped) } else { Ok(()) }
+    }
+
+    /// Leaves the cluster like [`leave`](Node::leave), but only if other replicas have stored its data within `handover`.
+    ///
+    /// # Errors
+    /// Returns [`CallError::NotHandedOver`] if they have not. The node then keeps running, and accepts writes again. Also fails if
+    /// the node has stopped.
+    ///
+    /// # Cancel safety
+    /// Once this has been polled, the node either leaves and stops by itself, or accepts writes again after `handover`.
+    pub async fn try_leave(&self, handover: Duration) -> Result<(), CallError> {
+        let status = self.depart(Some(handover), true).await?;
+        if status.handover_failed { Err(CallError::NotHandedOver { timeout: handover }) } else { Ok(()) }
+    }
+
+    /// Leaves the cluster without handing data over, and stops the node.
+    ///
+    /// The request is recorded in the history and passed to another node, if that takes at most two seconds. The node then
+    /// notifies its peers and waits up to ten seconds for their acknowledgement.
+    ///
+    /// # Errors
+    /// Returns [`Stopped`] if the node had already stopped.
+    ///
+    /// # Cancel safety
+    /// Once this has been polled, the node completes the leave and stops by itself.
+    pub async fn leave_now(&self) -> Result<(), Stopped> {
+        self.depart(None, false).await.map(drop)
+    }
+
+    /// Runs a leave in a task of its own, which outlives the caller. Returns the final status.
+    async fn depart(&self, handover: Option<Duration>, stays_on_failure: bool) -> Result<Status, Stopped> {
+        if !self.is_running() {
+            return Err(Stopped);
+        }
+        let request = Departure { handover, stays_on_failure, requester: Arc::clone(self.requester()) };
+        let node = self.clone();
+        let task = tokio::spawn(async move {
+            node.handle().command(move |full, cx| full.depart(cx, request)).await?;
+            let status = node.wait_for_lifecycle(|status| !matches!(status.phase, Phase::HandingOver | Phase::Leaving)).await?;
+            if status.phase == Phase::Left {
+                if status.handover_failed {
+                    warn!(target: "bruit::driver", "left the cluster although no other replica has confirmed the key-value data");
+                }
+                node.stop().await;
+            }
+            Ok(status)
+        });
+        task.await.unwrap_or(Err(Stopped))
+    }
+}

@@ -1,0 +1,224 @@
+//! The lifecycle of a node: the one place that decides whether it has found its cluster, is cut off from it, or is leaving it.
+//!
+//! ```text
+//!               confirmed by a member, or the first      hands its data over, records
+//!               of a new cluster, or resumes             the leave and announces it
+//!   Searching --------------------------------> Member ----> HandingOver ----> Leaving ----> Left
+//!       |                                        |  ^  <----
+//!       |                declares a member dead  |  |   the handover failed
+//!       |                     without a witness  v  | a member agrees, or none is missing
+//!       +-------------------------------------> CutOff
+//!         reaches none of its stored members
+//! ```
+//!
+//! Features read the [`Status`], and add only the evidence about their own data.
+//!
+//! | module | purpose |
+//! |---|---|
+//! | `link`, `marker` | the transitions between `Searching`, `Member` and `CutOff`, and what a restart needs of them |
+//! | `probes`, `message` | asking other nodes where they stand, and answering them |
+//! | `seeds` | which seeds have been reached |
+//! | `departure` | the steps of a graceful leave |
+//! | `host` | the connection to the other protocols of the stack |
+//! | `readiness` | whether the node serves all its features |
+
+mod departure;
+mod host;
+mod link;
+mod marker;
+mod message;
+mod probes;
+mod readiness;
+mod seeds;
+mod status;
+
+pub use departure::{DEFAULT_HANDOVER_TIMEOUT, Departure};
+pub use message::{Answer, Standing};
+pub use readiness::Unready;
+pub use seeds::{Seed, SeedAddress};
+pub use status::{Phase, Status, Wait};
+
+pub(crate) use message::Probe;
+
+use bruit_proto::{Context, Duration, Origin, PeerId, Peers, PersistError, Protocol, Receipt, Restored, StreamId, Time};
+use bruit_swim::Swim;
+use link::Link;
+use probes::Probes;
+use seeds::Seeds;
+use std::net::SocketAddr;
+
+/// How long a node waits to be called before it concludes that no cluster knows it: four calls, of about three members each.
+pub const LISTEN_TIME: Duration = Duration::from_secs(2);
+/// The interval at which a seed that is not a live member is called.
+const CALL_INTERVAL: Duration = Duration::from_millis(500);
+/// The interval between lookups of the seeds while one is missing, in a cluster of up to [`LOOKUP_GROUP`] nodes.
+const MIN_LOOKUP_INTERVAL: Duration = Duration::from_secs(2);
+/// The interval between lookups of the seeds while all are live members.
+const MAX_LOOKUP_INTERVAL: Duration = Duration::from_secs(60);
+/// A larger cluster looks its seeds up less often, so that all its nodes together send eight lookups a second.
+const LOOKUP_GROUP: u32 = 16;
+
+/// What a node knows about its cluster before it starts.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Config {
+    /// Whether the node has seeds, whose addresses [`report_seeds`](crate::Full::report_seeds) provides.
+    pub has_seeds: bool,
+    /// Whether other nodes may know this node's address as that of a seed. It then listens for them for [`LISTEN_TIME`] before it
+    /// starts a cluster. Nobody knows a port that the operating system has just chosen.
+    pub may_be_seed: bool,
+    /// The number of nodes, including this one, that must have met before they form a new cluster.
+    pub bootstrap_expect: u32,
+    /// Whether to record in the history that the node has joined, once it has a peer.
+    pub records_join: bool,
+}
+
+/// A callback that receives the status whenever it changes. It is called during the node's turn.
+pub type Listener = Box<dyn FnMut(Status) + Send>;
+
+/// The only timer of the lifecycle.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Timer {
+    /// The earliest deadline has passed.
+    Wake,
+}
+
+/// Work that the lifecycle leaves to the stack, because it involves the membership protocol.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Request {
+    /// Send a ping with this sequence number, in a datagram or on a stream that the lifecycle has opened.
+    #[expect(missing_docs, reason = "the variant's documentation covers its fields")]
+    Ping { to: PeerId, seq: u32, stream: Option<StreamId> },
+    /// Compare the member list with that of this node or contact.
+    Reconcile(PeerId),
+    /// This node belongs to a cluster that is about to merge with the local one.
+    Merging(PeerId),
+    /// Write the members to disk now.
+    StoreMembers,
+}
+
+/// The lifecycle state machine. Its callbacks only collect input, which it handles at the end of the
+/// turn together with the member list.
+#[derive(Debug)]
+pub struct Lifecycle {
+    config: Config,
+    link: Link,
+    seeds: Seeds,
+    probes: Probes,
+    /// The status at the end of the last turn.
+    status: Status,
+    /// When [`Timer::Wake`] fires.
+    armed: Option<Time>,
+}
+
+type Cx<'a, 'b> = &'a mut Context<'b, Lifecycle>;
+
+impl Lifecycle {
+    /// Creates the state machine from what earlier processes stored, before `swim` has started.
+    pub(crate) fn new(swim: &Swim, restored: &Restored) -> Lifecycle {
+        Lifecycle {
+            config: Config::default(),
+            link: Link::new(swim, restored),
+            seeds: Seeds::default(),
+            probes: Probes::default(),
+            status: Status::default(),
+            armed: None,
+        }
+    }
+
+    /// Returns the members that this node has lost contact with, and waits for while it is [cut off](Phase::CutOff).
+    pub fn lost_members(&self) -> impl Iterator<Item = PeerId> {
+        self.link.lost.iter().copied()
+    }
+
+    /// Returns the addresses of the seeds that are not live members.
+    pub fn missing_seeds(&self) -> impl Iterator<Item = SocketAddr> {
+        self.seeds.missing().map(|seed| seed.address)
+    }
+
+    /// Returns whether the node was configured with seeds.
+    pub fn has_seeds(&self) -> bool {
+        self.config.has_seeds
+    }
+
+    /// Returns whether the seeds may lead to another node.
+    pub fn has_other_seeds(&self) -> bool {
+        self.seeds.may_lead_elsewhere()
+    }
+
+    /// Returns whether every seed has been resolved, and is this node or a live member.
+    pub(crate) fn has_reached_seeds(&self) -> bool {
+        self.seeds.is_resolved() && !self.seeds.has_missing()
+    }
+
+    pub(crate) fn is_searching(&self) -> bool {
+        self.link.phase == Phase::Searching
+    }
+
+    pub(crate) fn has_lost(&self, peer: PeerId) -> bool {
+        self.link.lost.contains(&peer)
+    }
+
+    fn lookup_interval(&self, swim: &Swim) -> Duration {
+        if self.link.phase == Phase::Member && (self.seeds.are_all_found() || swim.is_partial()) {
+            return MAX_LOOKUP_INTERVAL;
+        }
+        (MIN_LOOKUP_INTERVAL * (swim.cluster_size() / LOOKUP_GROUP).max(1)).min(MAX_LOOKUP_INTERVAL)
+    }
+
+    /// Handles the input of a turn, and does what is due. Returns the next deadline.
+    fn advance(&mut self, cx: Cx<'_, '_>, swim: &Swim, has_overlay: bool) -> Option<Time> {
+        if swim.is_leaving() {
+            self.probes.discard_input(cx);
+            return None;
+        }
+        self.handle_answers(cx, swim);
+        let decision = self.decide(cx, swim, has_overlay);
+        self.answer_probes(cx, swim);
+        let probe = if has_overlay || swim.is_partial() { None } else { self.send_probes(cx, swim) };
+        earliest(decision, probe)
+    }
+
+    fn arm(&mut self, cx: Cx<'_, '_>, deadline: Option<Time>) {
+        if let Some(at) = deadline.filter(|at| self.armed.is_none_or(|armed| *at < armed)) {
+            self.armed = Some(at);
+            cx.set(Timer::Wake, at.since(cx.now));
+        }
+    }
+}
+
+impl Protocol for Lifecycle {
+    type Message = Answer;
+    type Timer = Timer;
+    type Event = Request;
+
+    fn on_start(&mut self, cx: &mut Context<'_, Self>) {
+        self.start_link(cx);
+        // The join through the seeds goes first.
+        self.probes.next_call = cx.now + CALL_INTERVAL;
+    }
+
+    fn on_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, answer: Answer) {
+        self.on_answer(cx, from, answer);
+    }
+
+    fn on_timer(&mut self, _: &mut Context<'_, Self>, _: Timer) {
+        self.armed = None;
+    }
+
+    fn on_stored(&mut self, _: &mut Context<'_, Self>, receipt: Receipt, outcome: Result<(), PersistError>) {
+        self.link.marker.on_stored(receipt, outcome.is_ok());
+    }
+
+    fn on_pause(&mut self, cx: &mut Context<'_, Self>, _: Duration) {
+        // A node that was paused has not listened.
+        if self.is_searching() {
+            self.link.listen_until = self.link.listen_until.max(cx.now + CALL_INTERVAL);
+        }
+    }
+}
+
+fn earliest(a: Option<Time>, b: Option<Time>) -> Option<Time> {
+    a.into_iter().chain(b).min()
+}

@@ -1,0 +1,204 @@
+//! The steps of a graceful leave: hand the data over, record the leave in the history, and announce it.
+//!
+//! Once started, a leave runs to its end without its caller.
+
+use super::Phase;
+use crate::Full;
+use bruit_history::{self as history, EntryId, Operation};
+use bruit_kv::{HandoverState, Kv};
+use bruit_proto::{Context, Duration, Peers, Time, mutant};
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+/// How long a leave waits by default for other replicas to take over the data.
+pub const DEFAULT_HANDOVER_TIMEOUT: Duration = Duration::from_secs(8);
+/// How long a leave waits for its history entry to be replicated: two anti-entropy rounds.
+const RECORD_TIMEOUT: Duration = Duration::from_secs(2);
+/// The upper bound on waiting for a leave to be acknowledged, regardless of the configuration of membership.
+const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The interval between attempts to append. The history refuses entries while a new node is fetching it, which takes up to five
+/// seconds, and while the disk is behind.
+const APPEND_INTERVAL: Duration = Duration::from_millis(100);
+/// The maximum number of joins that wait for the history. Further ones are not recorded.
+const MAX_PENDING_JOINS: usize = 1024;
+
+/// A request to leave the cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Departure {
+    /// How long other replicas may take to store the node's data, or `None` to leave without a handover.
+    pub handover: Option<Duration>,
+    /// Whether the node stays in the cluster if the handover fails. Otherwise it leaves all the same.
+    pub stays_on_failure: bool,
+    /// The name under which the leave is recorded in the history.
+    pub requester: Arc<str>,
+}
+
+#[derive(Debug, Default)]
+enum Step {
+    #[default]
+    None,
+    HandingOver(Departure),
+    Recording {
+        requester: Arc<str>,
+        entry: Option<EntryId>,
+        deadline: Time,
+    },
+    /// The entry is replicated, or is not worth waiting for.
+    Recorded,
+    Announcing {
+        deadline: Time,
+    },
+    Left,
+}
+
+/// The state of a leave, and the joins that have to be recorded before it.
+#[derive(Debug, Default)]
+pub(super) struct Departing {
+    step: Step,
+    pub(super) handover_failed: bool,
+    /// The requesters of the joins that are not in the history yet. A node learns the history before it appends to it.
+    pending_joins: VecDeque<Arc<str>>,
+    next_append: Time,
+}
+
+impl Departing {
+    /// Returns the phase of a leave in progress.
+    pub(super) fn phase(&self) -> Option<Phase> {
+        match self.step {
+            Step::None => None,
+            Step::HandingOver(_) => Some(Phase::HandingOver),
+            Step::Recording { .. } | Step::Recorded | Step::Announcing { .. } => Some(Phase::Leaving),
+            Step::Left => Some(Phase::Left),
+        }
+    }
+
+    pub(super) fn add_join(&mut self, requester: Arc<str>) {
+        if self.pending_joins.len() < MAX_PENDING_JOINS {
+            self.pending_joins.push_back(requester);
+        }
+    }
+
+    /// Starts a leave. A further request can only make it more certain or quicker.
+    pub(super) fn start(&mut self, full: &mut Full, cx: &mut Context<'_, Full>, request: Departure) {
+        match (&mut self.step, request.handover) {
+            (Step::None, Some(timeout)) => {
+                self.handover_failed = false;
+                self.step = Step::HandingOver(request);
+                full.hand_over_kv(cx, timeout);
+            }
+            (Step::HandingOver(running), Some(_)) => running.stays_on_failure &= request.stays_on_failure,
+            (Step::None, None) => {
+                self.handover_failed = false;
+                self.begin_recording(cx.now, request.requester);
+            }
+            (Step::HandingOver(_), None) => {
+                self.handover_failed = true;
+                self.begin_recording(cx.now, request.requester);
+            }
+            _ => {}
+        }
+    }
+
+    fn begin_recording(&mut self, now: Time, requester: Arc<str>) {
+        self.step = Step::Recording { requester, entry: None, deadline: now + RECORD_TIMEOUT };
+        self.next_append = now;
+    }
+
+    pub(super) fn on_history_event(&mut self, event: &history::Event, is_alone: bool) {
+        let Step::Recording { entry: Some(entry), .. } = self.step else { return };
+        let is_done = match *event {
+            history::Event::Stored(id) => id == entry && is_alone,
+            history::Event::Shared(newest) => newest >= entry,
+            // A full disk must not prevent the leave.
+            history::Event::Lost(id) => id == entry,
+            _ => false,
+        };
+        if is_done {
+            self.step = Step::Recorded;
+        }
+    }
+
+    pub(super) fn on_gone(&mut self) {
+        self.step = Step::Left;
+    }
+
+    /// Takes the steps that are due. Returns the next deadline.
+    pub(super) fn advance(&mut self, full: &mut Full, cx: &mut Context<'_, Full>) -> Option<Time> {
+        if let Step::HandingOver(request) = &self.step {
+            match full.kv().and_then(Kv::handover) {
+                Some(HandoverState::Running) => {}
+                state => {
+                    self.handover_failed = state == Some(HandoverState::Failed) && !mutant("failed handover reported as success");
+                    if self.handover_failed && request.stays_on_failure {
+                        self.step = Step::None;
+                    } else {
+                        self.begin_recording(cx.now, Arc::clone(&request.requester));
+                    }
+                }
+            }
+        }
+        let next_append = self.append_pending(full, cx);
+        let is_recorded = match self.step {
+            // The history is not replicated under partial membership.
+            Step::Recording { deadline, .. } => cx.now >= deadline || full.swim().is_partial(),
+            Step::Recorded => true,
+            // Membership has begun to leave by itself, or has lost the node's name.
+            Step::None | Step::HandingOver(_) => full.swim().is_leaving(),
+            Step::Announcing { .. } | Step::Left => false,
+        };
+        if is_recorded {
+            self.step = Step::Announcing { deadline: cx.now + ANNOUNCE_TIMEOUT };
+            if !full.swim().is_leaving() {
+                full.leave(cx);
+            }
+        }
+        match self.step {
+            Step::Announcing { deadline } if cx.now >= deadline => {
+                self.step = Step::Left;
+                None
+            }
+            Step::Recording { deadline, .. } | Step::Announcing { deadline } => super::earliest(Some(deadline), next_append),
+            _ => next_append,
+        }
+    }
+
+    /// Appends the pending joins, and then the leave. Returns when to try again.
+    fn append_pending(&mut self, full: &mut Full, cx: &mut Context<'_, Full>) -> Option<Time> {
+        // The join through the seeds is pending from the start, but has happened only if there is a peer.
+        let has_join = !self.pending_joins.is_empty() && !full.swim().is_empty();
+        if !has_join && !matches!(self.step, Step::Recording { entry: None, .. }) {
+            return None;
+        }
+        if cx.now < self.next_append {
+            return Some(self.next_append);
+        }
+        self.next_append = cx.now + APPEND_INTERVAL;
+        if self.append_joins(full, cx).is_err() {
+            return Some(self.next_append);
+        }
+        if let Step::Recording { requester, entry: entry @ None, .. } = &mut self.step {
+            let me = Arc::clone(&full.swim().me().record);
+            match full.append(cx, Operation::Leave, me.name(), requester) {
+                Ok(id) => *entry = Some(id),
+                Err(history::Refused::Joining | history::Refused::Waiting) => return Some(self.next_append),
+                Err(_) => self.step = Step::Recorded,
+            }
+        }
+        self.next_append = cx.now;
+        None
+    }
+
+    /// Appends the pending joins, if the node has a peer. Fails if the history cannot take one yet.
+    pub(super) fn append_joins(&mut self, full: &mut Full, cx: &mut Context<'_, Full>) -> Result<(), history::Refused> {
+        let me = Arc::clone(&full.swim().me().record);
+        while let Some(requester) = self.pending_joins.front().filter(|_| !full.swim().is_empty()) {
+            if let Err(busy @ (history::Refused::Joining | history::Refused::Waiting)) =
+                full.append(cx, Operation::Join, me.name(), requester)
+            {
+                return Err(busy);
+            }
+            self.pending_joins.pop_front();
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,173 @@
+//! Runs the lifecycle in the [`Full`] stack: feeds it the events of the other protocols, and publishes its status.
+
+use super::departure::Departing;
+use super::{Config, Departure, Lifecycle, Listener, Phase, Seed, Status, Wait, earliest};
+use crate::beside::{Host, at};
+use crate::{Event, Full, FullEvent};
+use bruit_history::{self as history, EntryId, Operation};
+use bruit_proto::{Context, Duration, Peers, Restored};
+use std::sync::Arc;
+
+#[derive(Default)]
+struct LifecycleHost {
+    departing: Departing,
+    listener: Option<Listener>,
+    has_started: bool,
+}
+
+impl Host<Full> for LifecycleHost {
+    fn on_event(&mut self, full: &mut Full, cx: &mut Context<'_, Full>, event: &FullEvent) {
+        match event {
+            FullEvent::Core(Event::Member { peer, change }) => {
+                full.in_lifecycle(cx, |lifecycle, cx, swim| {
+                    lifecycle.link.on_member(swim, *peer, *change, cx.now);
+                    lifecycle.seeds.on_member(swim, *peer);
+                });
+            }
+            FullEvent::Core(Event::Gone) => self.departing.on_gone(),
+            FullEvent::Own(event) => self.departing.on_history_event(event, full.swim().is_empty()),
+            _ => {}
+        }
+    }
+
+    fn advance(&mut self, full: &mut Full, cx: &mut Context<'_, Full>) {
+        let is_first_turn = !std::mem::replace(&mut self.has_started, true);
+        let departure = self.departing.advance(full, cx);
+        let has_overlay = full.has_partial_neighbours();
+        full.in_lifecycle(cx, |lifecycle, cx, swim| {
+            if is_first_turn {
+                lifecycle.link.restore_members(swim);
+            }
+            let link = lifecycle.advance(cx, swim, has_overlay);
+            lifecycle.arm(cx, earliest(link, departure));
+        });
+        let link = &full.lifecycle().link;
+        let phase = self.departing.phase().unwrap_or(link.phase);
+        let status = Status { phase, wait: link.wait, handover_failed: self.departing.handover_failed };
+        if std::mem::replace(&mut full.lifecycle_mut().status, status) != status {
+            full.drain(cx);
+            if let Some(listener) = &mut self.listener {
+                listener(status);
+            }
+        }
+    }
+}
+
+impl Full {
+    /// Adds the lifecycle of a node without seeds, whose address nobody knows.
+    pub(crate) fn with_default_lifecycle(mut self, restored: &Restored) -> Full {
+        self.lifecycle.protocol = Some(Lifecycle::new(self.swim(), &restored.part::<at::Lifecycle<Full>>()));
+        self.add_host(LifecycleHost::default());
+        self
+    }
+
+    /// Configures the lifecycle. Call this before the node starts.
+    #[must_use]
+    pub fn with_lifecycle(mut self, config: Config, listener: Listener) -> Full {
+        let me: Arc<str> = self.swim().me().record.name().into();
+        self.lifecycle_mut().config = config;
+        self.lifecycle_mut().seeds.expect_lookup(config.has_seeds);
+        let host = self.host_mut::<LifecycleHost>().expect("the stack is created with this host");
+        host.listener = Some(listener);
+        if config.records_join {
+            host.departing.add_join(me);
+        }
+        self
+    }
+
+    /// Returns the lifecycle.
+    pub fn lifecycle(&self) -> &Lifecycle {
+        self.lifecycle.get().expect("the stack is created with a lifecycle")
+    }
+
+    fn lifecycle_mut(&mut self) -> &mut Lifecycle {
+        self.lifecycle.get_mut().expect("the stack is created with a lifecycle")
+    }
+
+    /// Checks that the member list can stand for the whole cluster, as a request to all members assumes.
+    ///
+    /// # Errors
+    /// Returns what the node waits for, if it has not found its cluster or is cut off from it.
+    pub fn check_cluster(&self) -> Result<(), Wait> {
+        self.lifecycle().status().wait.map_or(Ok(()), Err)
+    }
+
+    /// Takes the result of looking up all seeds, and joins through them. Returns the time until the next lookup.
+    pub fn report_seeds(&mut self, cx: &mut Context<'_, Self>, seeds: &[Seed]) -> Duration {
+        self.in_lifecycle(cx, |lifecycle, cx, swim| lifecycle.set_seeds(seeds, swim, cx.now));
+        let contacts = self.lifecycle().seeds.contacts();
+        self.set_seeds(cx, &contacts);
+        self.lookup_interval()
+    }
+
+    /// Returns the current interval between lookups of the seeds. It is short while a seed is missing, since a rebuilt seed may
+    /// have another address.
+    pub fn lookup_interval(&self) -> Duration {
+        self.lifecycle().lookup_interval(self.swim())
+    }
+
+    /// Applies the operator's override: the node stops waiting, and takes the members that it has for its cluster.
+    pub fn bootstrap(&mut self, cx: &mut Context<'_, Self>) {
+        self.lifecycle_mut().link.override_wait();
+        self.drain(cx);
+    }
+
+    /// Calls [`Kv::merge`](bruit_kv::Kv::merge). If that accepts the local copy as complete, the operator has declared that no
+    /// other cluster has the data, so the node also stops searching. Returns `None` if the store is not enabled.
+    pub fn merge_kv(&mut self, cx: &mut Context<'_, Self>) -> Option<()> {
+        let accepts_copy = !self.kv()?.state().is_readable();
+        self.in_kv(cx, |kv, cx| kv.merge(cx));
+        if accepts_copy || (self.lifecycle().is_searching() && self.swim().is_empty()) {
+            self.bootstrap(cx);
+        }
+        Some(())
+    }
+
+    /// Starts a graceful leave. It ends with [`Phase::Left`], or with the earlier phase if the node stays after a failed
+    /// handover. [`Status::handover_failed`] has the outcome.
+    pub fn depart(&mut self, cx: &mut Context<'_, Self>, request: Departure) {
+        self.with_host(cx, |host: &mut LifecycleHost, full, cx| host.departing.start(full, cx, request));
+    }
+
+    /// Records in the history, as soon as it accepts entries, that this node has joined at the request of `requester`.
+    pub fn record_join(&mut self, cx: &mut Context<'_, Self>, requester: Arc<str>) {
+        self.with_host(cx, |host: &mut LifecycleHost, _, _| host.departing.add_join(requester));
+    }
+
+    /// Returns whether a restart would find this node's peers on disk. If not, starts writing them.
+    pub fn store_members(&mut self, cx: &mut Context<'_, Self>) -> bool {
+        let mut is_stored = true;
+        self.in_lifecycle(cx, |lifecycle, cx, swim| {
+            is_stored = swim.next(swim.me().id()).is_none_or(|peer| lifecycle.is_on_disk(cx, swim, peer));
+        });
+        self.drain(cx);
+        is_stored
+    }
+
+    /// Like [`append`](Full::append), but records the joins of this node first.
+    ///
+    /// # Errors
+    /// Fails like [`append`](Full::append).
+    pub fn record(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        what: Operation,
+        node: &str,
+        by: &str,
+    ) -> Result<EntryId, history::Refused> {
+        self.with_host(cx, |host: &mut LifecycleHost, full, cx| host.departing.append_joins(full, cx)).unwrap_or(Ok(()))?;
+        self.append(cx, what, node, by)
+    }
+}
+
+impl Lifecycle {
+    /// Returns the status at the end of the last turn.
+    pub fn status(&self) -> Status {
+        self.status
+    }
+
+    /// Returns `Searching`, `Member` or `CutOff`, also while the node leaves.
+    pub(crate) fn link_phase(&self) -> Phase {
+        self.link.phase
+    }
+}

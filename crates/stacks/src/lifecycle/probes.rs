@@ -1,0 +1,228 @@
+//! Asks other nodes where they stand, calls the seeds that are missing, and answers such probes.
+//!
+//! A member whose seeds are all live sends nothing. A probe that gets no answer is repeated over TCP as well, so that it reaches
+//! a node behind a firewall that blocks one of the two transports.
+
+use super::link::Witness;
+use super::message::{Answer, Probe, Standing};
+use super::{CALL_INTERVAL, Cx, Lifecycle, Phase, Request, earliest};
+use bruit_kit::Backoff;
+use bruit_proto::{Class, Duration, Origin, PeerId, Peers, Time};
+use bruit_swim::Swim;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// About this many members call a missing seed in each interval, whatever the size of the cluster. The chance that none does
+/// while the seed listens is e^-12.
+const CALLERS: u32 = 3;
+/// The maximum number of seeds that a node calls in one interval.
+const MAX_CALLS: usize = 4;
+/// The delay until a peer is asked again, if there was no answer or the member lists differed.
+const ASK_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), ASK_INTERVAL);
+/// The delay after an answer that does not count. Its sender reports a change by itself, so this only makes up for loss.
+const ASK_INTERVAL: Duration = Duration::from_secs(1);
+/// After this many probes without progress, a node also uses TCP, and starts a sync instead of leaving that to membership.
+const ESCALATION_THRESHOLD: u32 = 2;
+/// The deadline of a probe over TCP. At most [`MAX_CALLS`] + 17 are opened in that time.
+const STREAM_TIMEOUT: Duration = Duration::from_secs(1);
+/// The maximum number of peers that are told of a change. The others learn of it with their next probe.
+const MAX_ASKERS: usize = 1024;
+
+#[derive(Debug, Default)]
+pub(super) struct Probes {
+    /// The probes and answers of the current turn.
+    received: Vec<(Origin, Probe)>,
+    answers: Vec<(PeerId, Answer)>,
+    /// The live peers that have not been told that this node is a member.
+    askers: BTreeSet<PeerId>,
+    /// The standing that the askers were last told.
+    reported: Option<Standing>,
+    /// Whether a new node waits for nothing but its seeds.
+    pub(super) is_clear: bool,
+    next_ask: Time,
+    /// The number of times that the node has asked since it last was a member or got an answer that does not count.
+    attempts: u32,
+    /// The number of times that the node has asked since any peer last answered in a datagram.
+    unanswered: u32,
+    /// The same for each consulted seed.
+    unanswered_by_seed: BTreeMap<PeerId, u32>,
+    pub(super) next_call: Time,
+    calls: usize,
+}
+
+impl Probes {
+    /// Makes the node ask at the end of this turn.
+    pub(super) fn ask_now(&mut self) {
+        self.next_ask = Time::ZERO;
+        self.attempts = 0;
+    }
+
+    /// Drops the input of a turn. A node that has announced its leave confirms nobody.
+    pub(super) fn discard_input(&mut self, cx: Cx<'_, '_>) {
+        self.answers.clear();
+        for stream in self.received.drain(..).filter_map(|(from, _)| from.path.stream()) {
+            cx.close(stream);
+        }
+    }
+}
+
+impl Lifecycle {
+    pub(crate) fn on_probe(&mut self, from: Origin, probe: Probe, now: Time) {
+        if probe.knows_cluster {
+            self.link.on_called(now);
+        }
+        self.probes.received.push((from, probe));
+    }
+
+    pub(crate) fn on_answer(&mut self, cx: Cx<'_, '_>, from: Origin, answer: Answer) {
+        match from.path.stream() {
+            Some(stream) => cx.close(stream),
+            None => {
+                self.probes.unanswered = 0;
+                self.probes.unanswered_by_seed.retain(|seed, _| Some(*seed) != from.peer);
+            }
+        }
+        self.probes.answers.extend(from.peer.map(|peer| (peer, answer)));
+    }
+
+    pub(super) fn handle_answers(&mut self, cx: Cx<'_, '_>, swim: &Swim) {
+        for (peer, Answer { token, standing, digest }) in std::mem::take(&mut self.probes.answers) {
+            if standing == Standing::Member {
+                self.link.on_called(cx.now);
+            }
+            if !swim.contains(peer) {
+                self.on_seed_found(cx, swim, peer, token, standing);
+                continue;
+            }
+            self.seeds.on_answer(peer, token, standing);
+            if self.link.phase == Phase::Member {
+                continue;
+            }
+            if !self.link.offer(Witness { peer, standing, digest }) {
+                self.probes.next_ask = cx.now + ASK_INTERVAL;
+                self.probes.attempts = 0;
+            } else if digest != swim.digest() && self.probes.attempts > ESCALATION_THRESHOLD {
+                cx.notify(Request::Reconcile(peer));
+            } else if digest != swim.digest() {
+                self.probes.next_ask = self.probes.next_ask.min(cx.now + ASK_BACKOFF.delay(self.probes.attempts));
+            }
+        }
+    }
+
+    /// Handles the answer of a seed that is running, but is not a live member.
+    fn on_seed_found(&mut self, cx: Cx<'_, '_>, swim: &Swim, peer: PeerId, token: u16, standing: Standing) {
+        let Some(contact) = self.seeds.contact(token) else { return };
+        if standing == Standing::Member && self.link.phase == Phase::Member {
+            cx.notify(Request::Merging(peer));
+        }
+        // A node without peers is joining through its seeds already.
+        if !swim.is_empty() || self.link.knows_cluster() {
+            cx.notify(Request::Reconcile(contact));
+        }
+    }
+
+    /// Answers the probes of this turn, and tells earlier askers of a change.
+    pub(super) fn answer_probes(&mut self, cx: Cx<'_, '_>, swim: &Swim) {
+        if self.probes.received.is_empty() && self.probes.askers.is_empty() {
+            return;
+        }
+        let standing = self.standing();
+        let answer = Answer { token: 0, standing, digest: swim.digest() };
+        if self.probes.reported.replace(standing) != Some(standing) || standing == Standing::Member {
+            for peer in std::mem::take(&mut self.probes.askers).into_iter().filter(|peer| swim.contains(*peer)) {
+                let may_answer = self.may_answer(cx, swim, peer);
+                if may_answer {
+                    cx.send(peer, answer);
+                }
+                if !may_answer || standing != Standing::Member {
+                    self.probes.askers.insert(peer);
+                }
+            }
+        }
+        for (from, Probe { token, .. }) in std::mem::take(&mut self.probes.received) {
+            let peer = from.peer.filter(|peer| swim.contains(*peer));
+            let may_answer = peer.is_none_or(|peer| self.may_answer(cx, swim, peer));
+            if may_answer {
+                cx.reply(from.path, Answer { token, ..answer });
+            }
+            if (!may_answer || standing != Standing::Member) && self.probes.askers.len() < MAX_ASKERS {
+                self.probes.askers.extend(peer);
+            }
+            if let Some(stream) = from.path.stream() {
+                cx.close(stream);
+            }
+        }
+    }
+
+    /// A member confirms a peer only once it would itself remember their cluster after a crash.
+    fn may_answer(&mut self, cx: Cx<'_, '_>, swim: &Swim, peer: PeerId) -> bool {
+        self.link.phase != Phase::Member || self.is_on_disk(cx, swim, peer)
+    }
+
+    /// Sends the probes that are due. Returns when the next ones are.
+    pub(super) fn send_probes(&mut self, cx: Cx<'_, '_>, swim: &Swim) -> Option<Time> {
+        let asks = self.link.phase != Phase::Member && !swim.is_empty();
+        if !asks {
+            self.probes.ask_now();
+        } else if cx.now >= self.probes.next_ask {
+            self.ask(cx);
+        }
+        let calls = self.seeds.has_missing();
+        if calls && cx.now >= self.probes.next_call {
+            self.call_missing_seeds(cx, swim);
+        }
+        earliest(asks.then_some(self.probes.next_ask), calls.then_some(self.probes.next_call))
+    }
+
+    /// Asks a peer whether it is a member. A new node asks its seeds, which also decide whether it may start a cluster.
+    fn ask(&mut self, cx: Cx<'_, '_>) {
+        let probes = &mut self.probes;
+        let probe = Probe { token: 0, knows_cluster: false };
+        let wanted = match (self.link.knows_cluster(), probes.is_clear) {
+            (true, _) => 0,
+            (false, false) => 1,
+            (false, true) => usize::MAX,
+        };
+        let seeds: BTreeSet<PeerId> = self.seeds.consulted().map(|(peer, _)| peer).take(wanted).collect();
+        probes.unanswered_by_seed.retain(|seed, _| seeds.contains(seed));
+        for seed in &seeds {
+            let unanswered = probes.unanswered_by_seed.entry(*seed).or_default();
+            send(cx, *seed, probe, *unanswered >= ESCALATION_THRESHOLD);
+            *unanswered = unanswered.saturating_add(1);
+        }
+        // A seed that is silent or still searching must not hide the other members.
+        if (seeds.is_empty() || probes.attempts > 0 || probes.is_clear)
+            && let Some(peer) = cx.pick_one(&|peer| seeds.contains(&peer))
+        {
+            send(cx, peer, probe, probes.unanswered >= ESCALATION_THRESHOLD);
+        }
+        self.probes.next_ask = cx.now + ASK_BACKOFF.delay(self.probes.attempts);
+        self.probes.attempts = self.probes.attempts.saturating_add(1);
+        self.probes.unanswered = self.probes.unanswered.saturating_add(1);
+    }
+
+    /// Calls the seeds that are not live members. One may have been rebuilt, and then knows nobody.
+    fn call_missing_seeds(&mut self, cx: Cx<'_, '_>, swim: &Swim) {
+        self.probes.next_call = cx.now + CALL_INTERVAL;
+        let is_member = self.link.phase == Phase::Member;
+        if is_member && cx.rng.below(swim.len() + 1) >= CALLERS {
+            return;
+        }
+        let missing = self.seeds.missing();
+        let count = missing.len();
+        let first = self.probes.calls * MAX_CALLS % count;
+        self.probes.calls += 1;
+        // A node that is alone and new opens connections to its seeds anyway.
+        let uses_stream = self.probes.calls % 2 == 1 && (self.link.knows_cluster() || !swim.is_empty());
+        for seed in missing.cycle().skip(first).take(count.min(MAX_CALLS)) {
+            send(cx, seed.contact, Probe { token: seed.token, knows_cluster: self.link.knows_cluster() }, uses_stream);
+        }
+    }
+}
+
+fn send(cx: Cx<'_, '_>, to: PeerId, probe: Probe, uses_stream: bool) {
+    cx.notify(Request::Ping { to, seq: probe.seq(), stream: None });
+    if uses_stream {
+        let stream = Some(cx.open(to, Class::Ask, STREAM_TIMEOUT));
+        cx.notify(Request::Ping { to, seq: probe.seq(), stream });
+    }
+}

@@ -1,0 +1,74 @@
+//! Decides whether a node should receive traffic: it must be part of its cluster, and serve every feature that it runs.
+
+use super::Phase;
+use crate::Full;
+use bruit_proto::{Peers, Time};
+use bruit_swim as swim;
+
+/// A reason why a node is not ready.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Unready {
+    /// It has not found its cluster.
+    Searching,
+    /// It is cut off, and the evidence points to its own network.
+    CutOff,
+    /// It is leaving.
+    Leaving,
+    /// Its replica of the key-value store is incomplete, or has not caught up since the start.
+    Store,
+    /// It has no list of services.
+    Catalog,
+    /// Its ring may lack members.
+    Ring,
+}
+
+impl Full {
+    /// Returns the first reason why the node is not ready.
+    ///
+    /// # Errors
+    /// Fails if there is one.
+    pub fn readiness(&self, now: Time) -> Result<(), Unready> {
+        self.unready(now).first().map_or(Ok(()), |reason| Err(*reason))
+    }
+
+    /// Returns all reasons why the node is not ready.
+    pub fn unready(&self, _now: Time) -> Vec<Unready> {
+        let phase = self.lifecycle().status().phase;
+        let reasons = [
+            (Unready::Searching, phase == Phase::Searching),
+            (Unready::CutOff, phase == Phase::CutOff && self.is_fault_local()),
+            (Unready::Leaving, phase.is_departing() || self.kv().is_some_and(|kv| kv.is_leaving())),
+            (Unready::Store, self.kv().is_some_and(|kv| !kv.is_ready())),
+            #[cfg(feature = "state")]
+            (
+                Unready::Catalog,
+                self.catalog().is_err_and(|error| error == crate::service::ServiceError::NotSynced)
+                    && !bruit_proto::mutant("ready while services are unavailable"),
+            ),
+            #[cfg(feature = "state")]
+            (Unready::Ring, self.ring_control().is_some_and(|control| !control.is_discovered())),
+        ];
+        reasons.into_iter().filter_map(|(reason, applies)| applies.then_some(reason)).collect()
+    }
+
+    /// Returns whether the node runs a feature that is unavailable until the node has found its cluster.
+    pub fn has_cluster_data(&self) -> bool {
+        #[cfg(feature = "state")]
+        if self.ring_control().is_some() || self.catalog().err() != Some(crate::service::ServiceError::Disabled) {
+            return true;
+        }
+        self.kv().is_some()
+    }
+
+    /// Returns whether a node that is cut off is more likely to have failed than its peers. If their hosts refuse connections,
+    /// or no seed is left, it is the last survivor.
+    fn is_fault_local(&self) -> bool {
+        let swim = self.swim();
+        let others = swim.members().skip(1).filter(|member| member.status != swim::Status::Left).count();
+        // Neighbours in a partial view are not probed over TCP, so that evidence is missing and the threshold is one higher.
+        let tolerated = if swim.is_partial() { 2 } else { 1 };
+        let hears_nobody = if swim.is_empty() { self.lifecycle().has_other_seeds() } else { swim.is_isolated() };
+        hears_nobody && others > tolerated && !swim.last_failure_was_remote()
+    }
+}

@@ -1,0 +1,115 @@
+//! What the lifecycle reports.
+
+use std::fmt;
+
+/// Where a node stands in its cluster.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Phase {
+    /// The node has not found its cluster, and has not determined that there is none.
+    #[default]
+    Searching,
+    /// The node has found or started its cluster, and its member list can be relied on.
+    Member,
+    /// The node belongs to a cluster, but no other member confirms its view. It may be the one that has failed.
+    CutOff,
+    /// The node waits for other replicas to store its data before it leaves.
+    HandingOver,
+    /// The node is recording and announcing its leave.
+    Leaving,
+    /// The node has left, and its process may exit.
+    Left,
+}
+
+impl Phase {
+    /// Returns the name of the phase in status output and metrics.
+    pub fn name(self) -> &'static str {
+        match self {
+            Phase::Searching => "searching",
+            Phase::Member => "member",
+            Phase::CutOff => "cut-off",
+            Phase::HandingOver => "handing-over",
+            Phase::Leaving => "leaving",
+            Phase::Left => "left",
+        }
+    }
+
+    /// Returns whether a graceful leave has begun.
+    pub fn is_departing(self) -> bool {
+        matches!(self, Phase::HandingOver | Phase::Leaving | Phase::Left)
+    }
+}
+
+impl fmt::Display for Phase {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+/// The reason why a node is not a [member](Phase::Member) of its cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Wait {
+    /// The node has just started, and gives a cluster that knows it time to call. This ends within seconds.
+    Listening,
+    /// The lookup of a seed has failed or is still running. Repair name resolution, or restart the node without that seed.
+    Lookup,
+    /// A seed has not answered. Start it, or restart the node without that seed.
+    Seeds,
+    /// The seeds have answered, but have not found their cluster themselves. End their wait.
+    SeedsSearching,
+    /// Too few nodes have met to form a new cluster. Start more, or restart the node with a lower `bootstrap_expect`.
+    Nodes {
+        /// The number of nodes that have met, including this one.
+        met: u32,
+        /// The configured number.
+        expected: u32,
+    },
+    /// A member of the cluster is running, but this node's member list has not matched its own yet. If that lasts, the network
+    /// blocks UDP or TCP.
+    Confirmation,
+    /// The node has lost contact with its members. Reconnect or start one, or remove them with a force-leave.
+    Members,
+}
+
+impl fmt::Display for Wait {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Wait::Listening => f.write_str("it has just started, and listens for members that know it"),
+            Wait::Lookup => f.write_str("a seed has not been resolved"),
+            Wait::Seeds => f.write_str("a seed has not answered"),
+            Wait::SeedsSearching => f.write_str("its seeds have not found the cluster themselves"),
+            Wait::Nodes { met, expected } => write!(f, "{met} of the {expected} nodes that form a new cluster have met"),
+            Wait::Confirmation => f.write_str("its member list has not matched that of a member yet"),
+            Wait::Members => f.write_str("it has lost contact with the other members"),
+        }
+    }
+}
+
+impl std::error::Error for Wait {}
+
+/// A node's report on its lifecycle.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Status {
+    /// Where the node stands.
+    pub phase: Phase,
+    /// What keeps the node from being a member of its cluster. `None` if it is one, or was one when it began to leave.
+    pub wait: Option<Wait>,
+    /// Whether no other replica confirmed the node's data in its last attempt to leave.
+    pub handover_failed: bool,
+}
+
+impl Status {
+    /// Returns whether the node only gives its cluster time to reach it, which ends within seconds.
+    pub fn is_listening(self) -> bool {
+        self.wait == Some(Wait::Listening) && !self.phase.is_departing()
+    }
+}
+
+impl Default for Status {
+    /// Returns the status of a node that has not started yet.
+    fn default() -> Status {
+        Status { phase: Phase::Searching, wait: Some(Wait::Listening), handover_failed: false }
+    }
+}
