@@ -233,7 +233,11 @@ pub(crate) enum Client {
     /// Exits 7 if the member still responds.
     ForceLeave {
         /// The member's name.
-        name: String,
+        #[arg(required_unless_present = "dead")]
+        name: Option<String>,
+        /// Mark every dead member as left. An agent that has lost its members for good then carries on without them.
+        #[arg(long, conflicts_with = "name")]
+        dead: bool,
         /// Also remove it from the member list.
         #[arg(long)]
         prune: bool,

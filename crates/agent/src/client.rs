@@ -4,6 +4,7 @@ mod aggregate;
 pub(crate) mod credentials;
 mod cursor;
 mod find;
+mod force_leave;
 mod handle;
 mod http;
 mod keys;
@@ -113,6 +114,9 @@ pub(crate) fn run(command: &Client, agent: Option<String>, format: Output) -> Re
                     None => members::list(command, filter, reply, agent, format).await,
                 }
             }
+            Client::ForceLeave { dead: true, prune, force, .. } => {
+                force_leave::run(ForceLeave { name: String::new(), prune: *prune, force: *force }, agent, format).await
+            }
             Client::Service(_) => print_reply(command, service::require_support(socket.request(&request).await?)?, format),
             _ => print_reply(command, socket.request(&request).await?, format),
         }
@@ -220,8 +224,9 @@ fn request(command: &Client) -> Result<Result<Request, Failure>> {
         Client::Log { filter: Some(filter) } => Request::with_body("PUT", "/v1/log", &NewLogFilter { filter: filter.clone() }),
         Client::Join { addresses } => Request::with_body("POST", "/v1/join", &Join { addresses: addresses.clone() }),
         Client::Leave { force } => Request::with_body("POST", "/v1/leave", &Leave { force: *force }),
-        Client::ForceLeave { name, prune, force } => {
-            Request::with_body("POST", "/v1/force-leave", &ForceLeave { name: name.clone(), prune: *prune, force: *force })
+        Client::ForceLeave { name, prune, force, .. } => {
+            let name = name.clone().unwrap_or_default();
+            Request::with_body("POST", "/v1/force-leave", &ForceLeave { name, prune: *prune, force: *force })
         }
         // Unlike `/v1/tags`, this route needs only the scope `read`.
         Client::Tags { set, delete } if set.is_empty() && delete.is_empty() => get("/v1/info"),

@@ -14,10 +14,13 @@ pub struct Health {
     pub ok: bool,
     /// Whether the agent should receive traffic.
     pub ready: bool,
-    /// Whether the member list can be relied on: it has matched another member's since the start and since the agent last
-    /// declared a member dead, or no other member is left. False while the agent is leaving. Older agents omit this.
+    /// Whether the member list can be relied on, which it can in the phase `member`. Older agents omit this.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub synced: Option<bool>,
+    /// The phase of the agent's lifecycle: `searching`, `member`, `cut-off`, `handing-over`, `leaving` or `left`. Older agents omit
+    /// this.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub phase: Option<String>,
     /// Whether each check passes.
     #[cfg_attr(test, schemars(with = "Checks"))]
     pub checks: BTreeMap<String, bool>,
@@ -38,10 +41,16 @@ pub struct Health {
 struct Checks {
     /// The agent is not leaving.
     running: bool,
-    /// The agent has been in contact with a member since it started, or has no seed to join.
+    /// The agent has found its cluster, or has formed a new one.
     joined: bool,
     /// The agent is still in contact with the cluster.
     connected: bool,
+    /// The agent has a list of services. Not with partial membership.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    catalog: Option<bool>,
+    /// The agent's ring has all members. Only on members of the ring.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ring: Option<bool>,
     /// The local health score is 0.
     punctual: bool,
     /// UDP, TCP and the advertised address work.

@@ -5,18 +5,17 @@ use crate::features::access::Http;
 use crate::features::aggregate::StandingQueries;
 use crate::features::dns::DnsServer;
 use crate::features::encryption::AgentKeys;
-use crate::features::network::NetworkState;
 use crate::features::query::PendingQueries;
 use crate::features::ring::Forwarder;
 use crate::features::service::Registry;
 use crate::features::tags::AgentTags;
 use crate::settings::{AgentOptions, Loaded, Settings};
-use bruit::{CallError, Event, Events, Node};
+use bruit::stacks::lifecycle::Departure;
+use bruit::{Event, Events, Node, Stopped, lifecycle};
 use bruit_http::connections;
 use bruit_observer::Observer;
-use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -44,7 +43,6 @@ pub struct Agent {
     /// Records the node's events for the web page and the event stream.
     pub(super) observer: Observer,
     pub(super) phase: watch::Sender<Phase>,
-    pub(super) network: NetworkState,
     pub(super) started: Instant,
     pub(super) started_at: SystemTime,
     /// The aggregate queries that `aggregate.keep` runs every second.
@@ -55,10 +53,6 @@ pub struct Agent {
     pub(super) forwarder: Option<Forwarder>,
     /// The DNS server, if `dns.address` is set.
     pub(super) dns: OnceLock<Arc<DnsServer>>,
-    /// The API caller that requested the leave. Unset if a signal did.
-    pub(super) leave_requested_by: OnceLock<String>,
-    /// Whether to skip the handover at shutdown, because the leave request has already completed it or was forced.
-    pub(super) skips_handover: AtomicBool,
     pub(super) tags: AgentTags,
     pub(super) keys: Arc<AgentKeys>,
     pub(super) services: Arc<Registry>,
@@ -87,14 +81,11 @@ impl Agent {
             loaded: Mutex::new(Arc::new(loaded)),
             log,
             phase: watch::Sender::new(Phase::Running),
-            network: NetworkState::default(),
             started: Instant::now(),
             started_at: SystemTime::now(),
             standing_queries: StandingQueries::default(),
             pending_queries: PendingQueries::default(),
             dns: OnceLock::new(),
-            leave_requested_by: OnceLock::new(),
-            skips_handover: AtomicBool::new(false),
             tags,
             keys,
             services,
@@ -128,13 +119,15 @@ impl Agent {
         self.loaded().settings.clone()
     }
 
-    /// Hands the key-value data over to other replicas. This may take four fifths of `leave_within`; the rest is for notifying
-    /// the peers.
-    pub(super) async fn hand_over(&self) -> Result<(), CallError> {
-        match self.node.kv().hand_over(self.loaded().settings.leave_within / 5 * 4).await {
-            Err(CallError::NoKv) => Ok(()),
-            outcome => outcome,
-        }
+    /// Returns how long a leave may wait for its handover: four fifths of `leave_within`. The rest is for notifying the peers.
+    pub(super) fn handover_timeout(&self) -> Duration {
+        self.loaded().settings.leave_within / 5 * 4
+    }
+
+    /// Starts a leave, or makes the one in progress more certain, and waits for the end of its handover.
+    pub(super) async fn depart(&self, request: Departure) -> Result<lifecycle::Status, Stopped> {
+        self.node.handle().command(move |full, cx| full.depart(cx, request)).await?;
+        self.node.wait_for_lifecycle(|status| status.phase != lifecycle::Phase::HandingOver).await
     }
 
     /// Moves from `Running` to `phase`. Returns `false` and does nothing if the agent is no longer running.

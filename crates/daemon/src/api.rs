@@ -3,7 +3,7 @@
 mod parameters;
 
 use crate::agent::Agent;
-use crate::features::FEATURES;
+use crate::features::{FEATURES, lifecycle};
 use axum::Router;
 use axum::extract::{Request, State};
 use axum::middleware::Next;
@@ -25,16 +25,19 @@ pub(super) fn router(agent: Arc<Agent>) -> Router {
     let all = from_fn_with_state(Arc::clone(&agent), require_full_membership);
     let observed = agent.observer.router();
     let router = guarded(refuse_undeclared_parameters(bruit_http::router(routes(), Arc::clone(&agent)).merge(observed)));
-    agent.http.access.protect(router.layer(all), Requirement::of)
+    let gate = from_fn_with_state(Arc::clone(&agent), lifecycle::gate);
+    agent.http.access.protect(router.layer(gate).layer(all), Requirement::of)
+}
+
+/// Returns whether `path` is `prefix` or lies below it.
+pub(crate) fn is_below(path: &str, prefix: &str) -> bool {
+    path.strip_prefix(prefix).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
 /// Rejects requests that require full membership if the agent uses partial membership.
 async fn require_full_membership(State(agent): State<Arc<Agent>>, request: Request, next: Next) -> Response {
     let path = request.uri().path();
-    let restricted = FEATURES
-        .iter()
-        .flat_map(|feature| feature.full_membership_paths)
-        .find(|x| path.strip_prefix(x.0).is_some_and(|rest| rest.is_empty() || rest.starts_with('/')));
+    let restricted = FEATURES.iter().flat_map(|feature| feature.full_membership_paths).find(|x| is_below(path, x.0));
     match restricted.filter(|_| agent.settings().membership == Membership::Partial) {
         Some((_, feature)) => Problem::from(CallError::Partial(feature)).into_response(),
         None => next.run(request).await,

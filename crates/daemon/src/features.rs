@@ -13,6 +13,7 @@ pub(crate) mod health;
 pub(crate) mod history;
 pub(crate) mod http;
 pub(crate) mod kv;
+pub(crate) mod lifecycle;
 pub(crate) mod membership;
 pub(crate) mod network;
 pub(crate) mod process;
@@ -38,6 +39,7 @@ use std::sync::Arc;
 /// failure, so features whose reload can fail come first.
 pub(crate) const FEATURES: &[Feature] = &[
     membership::FEATURE,
+    lifecycle::FEATURE,
     health::FEATURE,
     failure_detection::FEATURE,
     tags::FEATURE,
@@ -68,6 +70,8 @@ pub(crate) struct Feature {
     pub(crate) routes: fn() -> Routes<Arc<Agent>>,
     /// The path prefixes that require full membership, each with a name for the error message.
     pub(crate) full_membership_paths: &'static [(&'static str, &'static str)],
+    /// The path prefixes whose answers depend on the whole cluster. Requests to them wait while the agent starts.
+    pub(crate) cluster_paths: &'static [&'static str],
     /// Its rows of the settings table.
     pub(crate) settings: &'static [Setting],
     /// Returns the conflicts between settings that prevent the agent from starting.
@@ -95,6 +99,7 @@ impl Feature {
     const EMPTY: Feature = Feature {
         routes: Vec::new,
         full_membership_paths: &[],
+        cluster_paths: &[],
         settings: &[],
         errors: |_, _| Vec::new(),
         warnings: |_, _| Vec::new(),

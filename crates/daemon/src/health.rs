@@ -2,7 +2,7 @@
 
 use crate::agent::{Agent, Phase};
 use crate::features::FEATURES;
-use bruit::Stopped;
+use bruit::{Stopped, lifecycle};
 use std::collections::BTreeMap;
 
 /// The result of all checks.
@@ -12,8 +12,8 @@ pub(super) struct Health {
     checks: BTreeMap<&'static str, Option<String>>,
     /// Whether the agent should receive traffic. Only a local fault makes this false; a peer's fault does not.
     pub(super) ready: bool,
-    /// Whether the member list can be relied on.
-    pub(super) is_synced: bool,
+    /// The phase of the node's lifecycle.
+    pub(super) phase: lifecycle::Phase,
     /// Whether a feature has begun its part of a graceful leave.
     pub(super) is_leaving: bool,
     /// Lifeguard's local health: 0 is healthy.
@@ -24,7 +24,7 @@ pub(super) struct Health {
     pub(super) database: Option<String>,
 }
 
-/// Whether a check waits for the seed lookup or upstream probe that it starts.
+/// Whether a check waits for the upstream probe that it starts.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Freshness {
     /// The check waits briefly for the new result.
@@ -43,10 +43,15 @@ impl Health {
         for feature in FEATURES {
             (feature.health)(&mut health, agent, freshness).await?;
         }
-        let is_leaving = health.is_leaving || *agent.phase.borrow() != Phase::Running;
-        health.is_synced &= !is_leaving;
+        let is_leaving = health.is_leaving || health.phase.is_departing() || *agent.phase.borrow() != Phase::Running;
+        health.is_leaving = is_leaving;
         health.require("running", is_leaving.then(|| "the agent is leaving".into()));
         Ok(health)
+    }
+
+    /// Returns whether the member list can be relied on.
+    pub(super) fn is_synced(&self) -> bool {
+        self.phase == lifecycle::Phase::Member && !self.is_leaving
     }
 
     /// Adds a check that does not affect readiness.

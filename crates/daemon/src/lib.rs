@@ -27,7 +27,8 @@ pub use metrics::{Exposition, escaped};
 
 use agent::{Agent, Phase};
 use anyhow::{Context, Result, anyhow};
-use bruit::{CallError, Node, StartError, Starting};
+use bruit::stacks::lifecycle::Departure;
+use bruit::{Node, StartError, Starting, lifecycle};
 use bruit_http::{ConnectionLimit, Listener, SHUTDOWN_GRACE_PERIOD, Server, connections};
 use features::access::Http;
 use features::dns::DnsServer;
@@ -41,12 +42,11 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 use tracing::{info, warn};
 
 const LOG: &str = "bruit::agent";
@@ -137,7 +137,8 @@ fn run_on(runtime: &Runtime, options: AgentOptions, loaded: Loaded, log: log::Lo
     let (node, mut listening, services) = runtime.block_on(open(restored.apply(&loaded.settings)))?;
     let (node, restored) = (startup::load(runtime, node), (restored, services));
     runtime.block_on(async {
-        let outcome = async { serve(node?.start().await?, &mut listening, signals, options, loaded, log, restored).await }.await;
+        let outcome =
+            async { serve(node?.start_now().await?, &mut listening, signals, options, loaded, log, restored).await }.await;
         drop(listening.routes);
         let monitoring = join_all(listening.monitoring.map(Monitoring::stop));
         tokio::join!(join_all(listening.servers.into_iter().map(Server::stop)), monitoring);
@@ -227,29 +228,35 @@ async fn run_until_exit(agent: &Agent) -> Result<()> {
             ))
         }
         Phase::Lost => Err(anyhow!("the node stopped unexpectedly")),
-        Phase::Running | Phase::Leaving | Phase::Gone => {
-            info!(target: LOG, "leaving");
-            supervisor::notify(&[NotifyState::Stopping]);
-            let within = agent.loaded().settings.leave_within;
-            let (start, requester) = (Instant::now(), agent.leave_requested_by.get().map_or("a signal", String::as_str));
-            let handover = if agent.skips_handover.load(Ordering::Relaxed) { Ok(()) } else { agent.hand_over().await };
-            if timeout(within.saturating_sub(start.elapsed()), agent.node.on_behalf_of(requester).leave_now()).await.is_err() {
-                warn!(target: LOG, ?within, "the graceful leave was not acknowledged in time");
-                stop(agent).await;
-            }
-            info!(target: LOG, "left");
-            match (handover, agent.settings().data_dir) {
-                (Err(CallError::NotHandedOver { timeout }), dir) => {
-                    let effect = match dir {
-                        Some(dir) => format!("keep {} and start this agent again to replicate it", dir.display()),
-                        None => "writes that only this agent had are lost".into(),
-                    };
-                    Err(anyhow!("no other replica confirmed this agent's key-value data within {timeout:?}: {effect}"))
-                }
-                _ => Ok(()),
-            }
-        }
+        Phase::Running | Phase::Leaving | Phase::Gone => leave(agent).await,
     }
+}
+
+/// Leaves the cluster within `leave_within`, and stops the node. A leave that the API has started is past its handover.
+async fn leave(agent: &Agent) -> Result<()> {
+    info!(target: LOG, "leaving");
+    supervisor::notify(&[NotifyState::Stopping]);
+    let within = agent.loaded().settings.leave_within;
+    let handover = agent.handover_timeout();
+    let steps = async {
+        _ = agent.depart(Departure { handover: Some(handover), stays_on_failure: false, requester: "a signal".into() }).await;
+        _ = agent.node.wait_for_lifecycle(|status| status.phase == lifecycle::Phase::Left).await;
+        agent.node.stop().await;
+    };
+    if timeout(within, steps).await.is_err() {
+        warn!(target: LOG, ?within, "the graceful leave was not acknowledged in time");
+        stop(agent).await;
+    }
+    info!(target: LOG, "left");
+    let status = agent.node.lifecycle();
+    if !status.handover_failed && status.phase != lifecycle::Phase::HandingOver {
+        return Ok(());
+    }
+    let effect = match agent.settings().data_dir {
+        Some(dir) => format!("keep {} and start this agent again to replicate it", dir.display()),
+        None => "writes that only this agent had are lost".into(),
+    };
+    Err(anyhow!("no other replica confirmed this agent's key-value data within {handover:?}: {effect}"))
 }
 
 /// Stops the node, waiting at most [`DISK_FLUSH_TIMEOUT`] for pending disk writes.

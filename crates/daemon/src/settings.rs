@@ -59,6 +59,7 @@ pub(crate) struct Settings {
     pub(crate) bind: Option<(String, Option<u16>)>,
     pub(crate) advertise: Vec<SocketAddr>,
     pub(crate) join: Vec<String>,
+    pub(crate) bootstrap_expect: u32,
     /// The IP multicast group through which one datagram delivers an event to all nodes on the link.
     pub(crate) multicast: Option<SocketAddr>,
     pub(crate) tags: BTreeMap<String, String>,

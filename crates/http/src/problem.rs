@@ -4,7 +4,7 @@ use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use bruit::stacks::{aggregate, events, kv, state, swim};
 use bruit::{CallError, JoinError, Stopped};
-use bruit_api::problem::{ProblemDetails, SettingError};
+use bruit_api::problem::{ProblemCode, ProblemDetails, SettingError};
 use std::borrow::Cow;
 
 /// The problem code for invalid settings. CLI clients exit with 78.
@@ -97,6 +97,7 @@ impl IntoResponse for Problem {
         let body = ProblemDetails { uri, title, status: status.as_u16(), code: code.into(), detail, deleted, errors };
         let kind = HeaderValue::from_static("application/problem+json");
         let mut response = (status, [(header::CONTENT_TYPE, kind)], axum::Json(body)).into_response();
+        response.extensions_mut().insert(ProblemCode::from(code));
         if status == StatusCode::TOO_MANY_REQUESTS || [NOT_WHOLE, STARTING].contains(&code) {
             response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
         }
@@ -127,6 +128,7 @@ impl From<JoinError> for Problem {
 impl From<CallError> for Problem {
     fn from(error: CallError) -> Problem {
         let (status, code) = match &error {
+            CallError::NoCluster(_) => (StatusCode::SERVICE_UNAVAILABLE, "not-synced"),
             CallError::Partial(_) => (StatusCode::CONFLICT, "needs-all-members"),
             CallError::Membership(swim::Refused::Unknown(_)) => (StatusCode::NOT_FOUND, "unknown-member"),
             CallError::Membership(swim::Refused::Busy) => (StatusCode::TOO_MANY_REQUESTS, "busy"),

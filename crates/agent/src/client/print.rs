@@ -42,7 +42,9 @@ pub(super) fn text(command: &Client, body: &Value) -> Result<(), Failure> {
         Client::Health => health(&decode(body)?),
         Client::Join { .. } => println!("joined: {} live members", decode::<Joined>(body)?.live),
         Client::Leave { .. } => println!("left"),
-        Client::ForceLeave { name, prune, .. } => println!("{name} has left{}", if *prune { " and was pruned" } else { "" }),
+        Client::ForceLeave { name, prune, .. } => {
+            println!("{} has left{}", name.as_deref().unwrap_or_default(), if *prune { " and was pruned" } else { "" })
+        }
         Client::Event { subcommand: None, options } if options.wait.is_none() => {
             println!("sent event {}", options.name.as_deref().unwrap_or_default())
         }

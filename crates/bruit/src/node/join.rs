@@ -8,6 +8,7 @@ use crate::types::event::Event;
 use bruit_node::Mismatch;
 use bruit_proto::{CloseReason, PeerId};
 use bruit_stacks::Full;
+use bruit_stacks::lifecycle::SeedAddress;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -56,7 +57,11 @@ impl Node {
                 break;
             };
             match event.ok_or(Stopped)? {
-                Event::Joined { contact } if pending.iter().any(|x| x.0 == contact) => return Ok(self.complete_join().await?),
+                Event::Joined { contact } => {
+                    if let Some(&(_, address)) = pending.iter().find(|x| x.0 == contact) {
+                        return Ok(self.complete_join(SeedAddress { contact, address }).await?);
+                    }
+                }
                 Event::NameTaken => return Err(JoinError::NameTaken { name: self.name().into() }),
                 Event::Gone => return Err(Stopped.into()),
                 Event::JoinFailed { contact, why } => {
@@ -83,9 +88,10 @@ impl Node {
     }
 
     /// Records a join, and waits until a restart would find the new members on disk.
-    async fn complete_join(&self) -> Result<(), Stopped> {
+    async fn complete_join(&self, seed: SeedAddress) -> Result<(), Stopped> {
         let requester = Arc::clone(&self.requester);
         self.handle.command(move |full, cx| full.record_join(cx, requester)).await?;
+        self.handle.command(move |full, cx| full.add_seed(cx, seed)).await?;
         while !self.handle.command(Full::store_members).await? {
             sleep(STORE_POLL_INTERVAL).await;
         }

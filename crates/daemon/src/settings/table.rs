@@ -32,8 +32,8 @@ const COMMON: &[Setting] = &[
         .help("Address at which other nodes reach this one, if it differs from the bound address"),
     Setting::new("join", List, |s, v| read::seeds(v).map(|x| s.join = x))
         .flag("--join", "HOST:PORT|_SERVICE._PROTO.NAME").takes("any number of `host:port`, `host`, or `_service._proto.name`")
-        .help("Seed to join through: a member's address, or a DNS SRV service name. The default port is 7946. Retried while \
-               no other member is known; names are resolved again every minute"),
+        .help("Seed to join through: a member's address, or a DNS SRV service name. The default port is 7946. Retried until \
+               it is a live member; names are resolved again every minute, and sooner while a seed is missing"),
     Setting::new("multicast", Text, |s, v| read::group(v).map(|x| s.multicast = Some(x)))
         .flag("--multicast", "GROUP[:PORT]").takes("`group` or `group:port`")
         .help("Also send events to this IP multicast group, which reaches all nodes on the bound address's link with one \

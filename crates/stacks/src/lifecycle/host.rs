@@ -1,7 +1,7 @@
 //! Runs the lifecycle in the [`Full`] stack: feeds it the events of the other protocols, and publishes its status.
 
 use super::departure::Departing;
-use super::{Config, Departure, Lifecycle, Listener, Phase, Seed, Status, Wait, earliest};
+use super::{Config, Departure, Lifecycle, Listener, Phase, Seed, SeedAddress, Status, Wait, earliest};
 use crate::beside::{Host, at};
 use crate::{Event, Full, FullEvent};
 use bruit_history::{self as history, EntryId, Operation};
@@ -132,6 +132,12 @@ impl Full {
     /// Records in the history, as soon as it accepts entries, that this node has joined at the request of `requester`.
     pub fn record_join(&mut self, cx: &mut Context<'_, Self>, requester: Arc<str>) {
         self.with_host(cx, |host: &mut LifecycleHost, _, _| host.departing.add_join(requester));
+    }
+
+    /// Keeps an address through which the node has joined as a seed, which it calls while that is not a live member.
+    pub fn add_seed(&mut self, cx: &mut Context<'_, Self>, seed: SeedAddress) {
+        self.in_lifecycle(cx, |lifecycle, _, swim| lifecycle.seeds.add_joined(seed, swim));
+        self.drain(cx);
     }
 
     /// Returns whether a restart would find this node's peers on disk. If not, starts writing them.

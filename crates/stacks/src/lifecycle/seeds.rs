@@ -7,6 +7,8 @@ use std::net::SocketAddr;
 
 /// The maximum number of seed addresses that are tracked: as many as a node keeps contacts, at 64 bytes each.
 const MAX_ADDRESSES: usize = 1024;
+/// The number of requested joins whose addresses are kept as seeds.
+const MAX_JOINED: usize = 8;
 /// The number of seeds that must agree to start a cluster. The others only have to be live members.
 const MAX_CONSULTED: usize = 16;
 
@@ -54,6 +56,10 @@ pub(super) struct Tracked {
 
 #[derive(Debug, Default)]
 pub(super) struct Seeds {
+    /// The configured seeds, as they were last reported.
+    configured: Vec<Seed>,
+    /// The addresses through which the node has joined on request, oldest first.
+    joined: Vec<Seed>,
     tracked: Vec<Tracked>,
     /// For each seed, whether it has an IPv4 address of this node, and whether an IPv6 one.
     own_families: Vec<[bool; 2]>,
@@ -77,8 +83,25 @@ impl Seeds {
         self.is_pending = is_expected;
     }
 
-    /// Replaces the seeds. What is known about an address that remains is kept.
+    /// Replaces the configured seeds.
     pub(super) fn replace(&mut self, seeds: &[Seed], swim: &Swim) {
+        self.configured = seeds.to_vec();
+        self.is_pending = false;
+        self.track(swim);
+    }
+
+    /// Adds an address through which the node has joined on request.
+    pub(super) fn add_joined(&mut self, SeedAddress { contact, address }: SeedAddress, swim: &Swim) {
+        if self.tracked.iter().all(|seed| seed.address != address) {
+            self.joined.push(Seed::at(contact, address));
+            self.joined.drain(..self.joined.len().saturating_sub(MAX_JOINED));
+            self.track(swim);
+        }
+    }
+
+    /// Lists the addresses of all seeds. What is known about one that remains is kept.
+    fn track(&mut self, swim: &Swim) {
+        let seeds: Vec<&Seed> = self.configured.iter().chain(&self.joined).collect();
         let old = std::mem::take(&mut self.tracked);
         let addresses = seeds.iter().enumerate().flat_map(|(index, seed)| seed.others.iter().map(move |other| (index, *other)));
         for (seed, SeedAddress { contact, address }) in addresses.take(MAX_ADDRESSES) {
@@ -95,7 +118,6 @@ impl Seeds {
         }
         let has_own = |seed: &Seed, wanted| seed.own.iter().any(|address| family(*address) == wanted);
         self.own_families = seeds.iter().map(|seed| [has_own(seed, 0), has_own(seed, 1)]).collect();
-        self.is_pending = false;
         self.has_failed = seeds.iter().any(|seed| !seed.is_complete);
         self.has_vacant_name = seeds.iter().any(|seed| seed.is_name && seed.own.is_empty() && seed.others.is_empty());
         self.has_own_name = seeds.iter().any(|seed| seed.is_name && !seed.own.is_empty());

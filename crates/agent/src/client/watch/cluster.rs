@@ -1,6 +1,6 @@
 //! Snapshots of the member list, of the ring and of a service.
 
-use super::session::{ProcessId, Session, unavailable};
+use super::session::{Session, unavailable};
 use super::{COALESCE_INTERVAL, Publisher, REFRESH_INTERVAL};
 use crate::client::http::EventStream;
 use crate::client::{AGENT_STOPPED, Failure, HEALTH_PATH, members};
@@ -18,8 +18,6 @@ use tokio::time::{Instant, timeout_at};
 pub(super) struct Source<'a> {
     subject: Subject<'a>,
     filter: Filter,
-    /// The last process of the agent that had a live peer, unless that same process has since seen all its peers go.
-    had_peers: Option<ProcessId>,
 }
 
 enum Subject<'a> {
@@ -30,19 +28,19 @@ enum Subject<'a> {
 
 impl<'a> Source<'a> {
     pub(super) fn members(filter: Filter, status: Option<&'a str>) -> Source<'a> {
-        Source { subject: Subject::Members { status }, filter, had_peers: None }
+        Source { subject: Subject::Members { status }, filter }
     }
 
     pub(super) fn ring(filter: Filter) -> Source<'a> {
-        Source { subject: Subject::Ring, filter, had_peers: None }
+        Source { subject: Subject::Ring, filter }
     }
 
     pub(super) fn service(name: &'a str) -> Source<'a> {
-        Source { subject: Subject::Service(name), filter: Filter::all(), had_peers: None }
+        Source { subject: Subject::Service(name), filter: Filter::all() }
     }
 
     /// Publishes snapshots for as long as the agent can be relied on.
-    pub(super) async fn follow(&mut self, session: &Session<'_>, publisher: &mut Publisher) -> Result<Infallible, Failure> {
+    pub(super) async fn follow(&self, session: &Session<'_>, publisher: &mut Publisher) -> Result<Infallible, Failure> {
         // The stream is opened first, so that no change falls between a read and the stream.
         let mut events = session.stream("/v1/stream").await?;
         loop {
@@ -51,9 +49,9 @@ impl<'a> Source<'a> {
         }
     }
 
-    async fn read(&mut self, session: &Session<'_>) -> Result<Value, Failure> {
+    async fn read(&self, session: &Session<'_>) -> Result<Value, Failure> {
         if let Subject::Service(name) = self.subject {
-            return self.read_service(session, name).await;
+            return Self::read_service(session, name).await;
         }
         // The agent may become synced, or cease to be, while the data is read. So it is checked before and after.
         check_synced(&session.get(HEALTH_PATH).await?)?;
@@ -66,7 +64,6 @@ impl<'a> Source<'a> {
         for suspect in members.iter_mut().filter(|member| member.status == MemberStatus::Suspect) {
             suspect.status = MemberStatus::Alive;
         }
-        self.check_peers(session.process, &members)?;
         members.retain(|member| members::matches(&self.filter, member));
         if let Subject::Members { status: Some(status) } = self.subject {
             members.retain(|member| member.status.as_str() == status);
@@ -74,29 +71,12 @@ impl<'a> Source<'a> {
         ring.map_or_else(|| Ok(describe_members(&members)), |ring| describe_ring(&ring, &members))
     }
 
-    /// The agent itself refuses the request until it is synced, unless it has restarted and forgotten the cluster.
-    async fn read_service(&mut self, session: &Session<'_>, name: &str) -> Result<Value, Failure> {
-        let members: Vec<Member> = session.get("/v1/members").await?;
-        if self.had_peers.is_some_and(|earlier| earlier != session.process) {
-            check_synced(&session.get(HEALTH_PATH).await?)?;
-        }
+    /// The agent itself refuses the request until it is synced.
+    async fn read_service(session: &Session<'_>, name: &str) -> Result<Value, Failure> {
         let listing: Instances = session.get(&format!("/v1/services/{name}?healthy=true")).await?;
         session.verify().await?;
-        self.check_peers(session.process, &members)?;
         let describe = |i: &Instance| json!({ "node": i.node, "address": i.address, "port": i.port, "tags": i.tags });
         Ok(listing.instances.iter().map(describe).collect())
-    }
-
-    /// Rejects the view of an agent that has lost its peers by restarting. Without seeds or a data directory, it cannot know
-    /// that it belongs to a cluster until a member contacts it.
-    fn check_peers(&mut self, process: ProcessId, members: &[Member]) -> Result<(), Failure> {
-        let has_peers =
-            members.iter().filter(|member| matches!(member.status, MemberStatus::Alive | MemberStatus::Suspect)).count() > 1;
-        if !has_peers && self.had_peers.is_some_and(|earlier| earlier != process) {
-            return Err(unavailable("the agent has restarted and has not found the other members yet"));
-        }
-        self.had_peers = has_peers.then_some(process);
-        Ok(())
     }
 
     /// Returns shortly after an event that may change the snapshot, or after [`REFRESH_INTERVAL`].

@@ -21,6 +21,7 @@ const LOG: &str = "bruit::agent::keys";
 
 pub(super) const FEATURE: Feature = Feature {
     routes: routes::routes,
+    cluster_paths: &["/v1/keys/rotation"],
     full_membership_paths: &[("/v1/keys/members", "listing the members' keys"), ("/v1/keys/rotation", "key rotation")],
     configure: |node, settings, _| configure(node, settings),
     spawn: |agent| _ = tokio::spawn(Arc::clone(&agent.keys).retry_failed_writes()),

@@ -99,7 +99,7 @@ async fn assess(agent: &Agent, replies: &mut BTreeMap<PeerId, Reply>) -> Result<
             survey.members.push(member);
         }
     }
-    if survey.obstacles.is_empty() && !Health::with(agent, Freshness::Cached).await?.is_synced {
+    if survey.obstacles.is_empty() && !Health::with(agent, Freshness::Cached).await?.is_synced() {
         let detail = "has not joined the cluster, or is leaving it: run the command on another member".into();
         survey.obstacles.push(Obstacle { node: agent.node.name().into(), reason: Reason::UnknownMembers, detail });
     }

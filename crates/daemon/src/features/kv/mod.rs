@@ -11,6 +11,7 @@ use crate::settings::Settings;
 use bruit::{Builder, Membership};
 
 pub(super) const FEATURE: Feature = Feature {
+    cluster_paths: &["/v1/kv", "/v1/database/stream"],
     routes: routes::routes,
     full_membership_paths: &[("/v1/kv", "the key-value store"), ("/v1/database", "the key-value store")],
     settings: settings::SETTINGS,

@@ -8,7 +8,8 @@ use axum::http::StatusCode;
 use axum::routing;
 use axum::{Extension, Json};
 use bruit::proto::Time;
-use bruit::{CallError, Node, PeerId, Status};
+use bruit::stacks::lifecycle::Departure;
+use bruit::{CallError, Node, PeerId, Status, Stopped};
 use bruit_api::membership::{
     ForceLeave, ForcedLeave, Join, Joined, Leave, Left, Member, MemberQuery, MemberStatus, MembersQuery, Rtt,
 };
@@ -16,7 +17,6 @@ use bruit_api::observer::AtQuery;
 use bruit_http::{Body, Caller, JsonResult, NOT_SAFE, Path, Problem, Query, Routes, body_json};
 use bruit_observer::status;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -87,19 +87,27 @@ async fn leave(
     }
     // Earlier releases ignored the body.
     let Leave { force } = body_json(&body).unwrap_or_default();
+    let timeout = agent.handover_timeout();
+    let request =
+        Departure { handover: (!force).then_some(timeout), stays_on_failure: true, requester: caller.identity().into() };
     let leaving = Arc::clone(&agent);
     // Use a separate task, so that a completed handover always leads to the leave, even if the client has disconnected.
     let started = tokio::spawn(async move {
-        if !force {
-            leaving.hand_over().await?;
+        let status = leaving.depart(request).await?;
+        if status.phase.is_departing() {
+            leaving.transition_to(Phase::Leaving);
         }
-        leaving.skips_handover.store(true, Ordering::Relaxed);
-        let _ = leaving.leave_requested_by.set(caller.identity());
-        leaving.transition_to(Phase::Leaving);
-        Ok(())
+        Ok::<_, Stopped>(status)
     });
-    if let Ok(Err(error @ CallError::NotHandedOver { .. })) = started.await {
-        let remedy = "The agent keeps running: retry when another replica is reachable, raise leave_within, or use --force";
+    if let Ok(Ok(status)) = started.await
+        && status.handover_failed
+        && !force
+    {
+        let error = CallError::NotHandedOver { timeout };
+        let remedy = match status.phase.is_departing() {
+            true => "The agent leaves all the same, because of a signal or another request",
+            false => "The agent keeps running: retry when another replica is reachable, raise leave_within, or use --force",
+        };
         return Err(Problem::new(StatusCode::GATEWAY_TIMEOUT, NOT_SAFE, format!("{error}. {remedy}")));
     }
     let mut phase = agent.phase.subscribe();

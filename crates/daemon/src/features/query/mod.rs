@@ -23,8 +23,12 @@ const LOG: &str = "bruit::agent::query";
 /// The size limit of a body with a payload or an output, of which JSON may escape each byte as six.
 const MAX_DATA_BODY: usize = 6 * MAX_PAYLOAD + MAX_BODY;
 
-pub(super) const FEATURE: Feature =
-    Feature { routes, metrics: |page, agent| Box::pin(metrics::write(page, agent)), ..Feature::EMPTY };
+pub(super) const FEATURE: Feature = Feature {
+    cluster_paths: &["/v1/queries"],
+    routes,
+    metrics: |page, agent| Box::pin(metrics::write(page, agent)),
+    ..Feature::EMPTY
+};
 
 fn routes() -> Routes<Arc<Agent>> {
     vec![
@@ -40,6 +44,7 @@ fn problem(error: QueryError) -> Problem {
         QueryError::Stopped(stopped) => return (*stopped).into(),
         QueryError::Invalid(InvalidQuery::Filter(_)) => (StatusCode::BAD_REQUEST, "bad-request"),
         QueryError::Invalid(InvalidQuery::NoMatch { .. }) => (StatusCode::NOT_FOUND, "unknown-member"),
+        QueryError::Invalid(InvalidQuery::NoCluster) => (StatusCode::SERVICE_UNAVAILABLE, "not-synced"),
         QueryError::Invalid(InvalidQuery::PartialMembership) => (StatusCode::CONFLICT, "needs-all-members"),
         QueryError::Invalid(InvalidQuery::PayloadTooLarge(_)) => (StatusCode::PAYLOAD_TOO_LARGE, "too-large"),
         QueryError::Invalid(InvalidQuery::TooManyQueries) => (StatusCode::TOO_MANY_REQUESTS, "busy"),

@@ -20,6 +20,7 @@ pub(crate) use forward::Forwarder;
 pub(crate) use settings::RingSettings;
 
 pub(super) const FEATURE: Feature = Feature {
+    cluster_paths: &["/v1/ring"],
     routes: routes::routes,
     full_membership_paths: &[("/v1/ring", "the ring")],
     settings: settings::SETTINGS,

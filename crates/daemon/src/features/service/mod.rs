@@ -34,6 +34,7 @@ pub(crate) use settings::{FIELDS, ServiceSettings, to_fields};
 const LOG: &str = "bruit::agent::service";
 
 pub(super) const FEATURE: Feature = Feature {
+    cluster_paths: &["/v1/services", "/v1/instances", "/v1/sd"],
     routes,
     full_membership_paths: &[
         ("/v1/services", "service discovery"),

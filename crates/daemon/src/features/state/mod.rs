@@ -11,6 +11,7 @@ use crate::settings::Settings;
 use bruit::{CallError, Membership};
 
 pub(super) const FEATURE: Feature = Feature {
+    cluster_paths: &["/v1/state"],
     routes: routes::routes,
     full_membership_paths: &[("/v1/state", "endpoint state"), ("/v1/phi", "endpoint state")],
     settings: settings::SETTINGS,

@@ -1,0 +1,51 @@
+//! Keeps the API of an agent that has not found its cluster from giving false answers.
+
+use super::report::Report;
+use crate::agent::Agent;
+use crate::features::FEATURES;
+use axum::extract::{Request, State};
+use axum::http::StatusCode;
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use bruit::lifecycle::{Phase, Status, Wait};
+use bruit_api::problem::ProblemCode;
+use bruit_http::Problem;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::timeout_at;
+
+/// For this long after the start, a request for the cluster's data waits for the agent to find or form its cluster. That takes up
+/// to four seconds if nothing is in the way.
+const HOLD_TIME: Duration = Duration::from_secs(5);
+
+/// Returns whether the search is about to end without anybody's help.
+fn is_starting(status: Status) -> bool {
+    status.phase == Phase::Searching && matches!(status.wait, Some(Wait::Listening | Wait::SeedsSearching | Wait::Confirmation))
+}
+
+/// Delays a request for the cluster's data while the agent starts. Replaces "not found" by "not synced" while it searches, and adds
+/// the cause and the remedy to the latter.
+pub(crate) async fn gate(State(agent): State<Arc<Agent>>, request: Request, next: Next) -> Response {
+    if is_starting(agent.node.lifecycle()) {
+        let mut prefixes = FEATURES.iter().flat_map(|feature| feature.cluster_paths);
+        if prefixes.any(|prefix| crate::api::is_below(request.uri().path(), prefix)) {
+            _ = timeout_at(agent.started + HOLD_TIME, agent.node.wait_for_lifecycle(|status| !is_starting(status))).await;
+        }
+    }
+    let before = agent.node.lifecycle();
+    let response = next.run(request).await;
+    let is_explained = match response.extensions().get::<ProblemCode>() {
+        Some(ProblemCode::NotSynced) => true,
+        Some(ProblemCode::NoOwner) => before.wait.is_some(),
+        Some(ProblemCode::UnknownKey | ProblemCode::UnknownMember | ProblemCode::UnknownNamespace) => {
+            before.phase == Phase::Searching
+        }
+        _ => false,
+    };
+    if !is_explained || (before.wait.is_none() && agent.node.lifecycle().wait.is_none()) {
+        return response;
+    }
+    let problem = async { Report::read(&agent).await?.problem(&agent).await }.await;
+    let detail = problem.ok().flatten().unwrap_or_else(|| "the agent had not found its cluster yet; try again".into());
+    Problem::new(StatusCode::SERVICE_UNAVAILABLE, "not-synced", detail).into_response()
+}

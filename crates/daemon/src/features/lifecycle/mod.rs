@@ -1,0 +1,111 @@
+//! Whether the agent is part of its cluster: the health checks, the log and the metric of the node's lifecycle.
+
+mod gate;
+mod report;
+
+use super::Feature;
+use crate::LOG;
+use crate::agent::Agent;
+use crate::health::Health;
+use crate::metrics::Exposition;
+use crate::settings::Shape::Text;
+use crate::settings::value::number;
+use crate::settings::{Fault, Setting, Settings, Values, location};
+use bruit::lifecycle::Phase;
+use bruit::stacks::lifecycle::Unready;
+use bruit::{Membership, Stopped};
+use report::Report;
+use std::future::ready;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::timeout;
+use tracing::{info, warn};
+
+pub(crate) use gate::gate;
+
+/// A wait that ends sooner than this is part of an ordinary start or failure, and is not logged.
+const QUIET_TIME: Duration = Duration::from_secs(5);
+const PHASES: [Phase; 6] = [Phase::Searching, Phase::Member, Phase::CutOff, Phase::HandingOver, Phase::Leaving, Phase::Left];
+
+pub(super) const FEATURE: Feature = Feature {
+    settings: SETTINGS,
+    errors,
+    configure: |node, settings, _| node.bootstrap_expect(settings.bootstrap_expect),
+    spawn: |agent| _ = tokio::spawn(log_waits(Arc::clone(agent))),
+    health: |health, agent, _| Box::pin(check(health, agent)),
+    metrics: |page, agent| {
+        write_metrics(page, agent);
+        Box::pin(ready(Ok(())))
+    },
+    ..Feature::EMPTY
+};
+
+#[rustfmt::skip]
+const SETTINGS: &[Setting] = &[
+    Setting::new("bootstrap_expect", Text, |s, v| number(v, "a number of agents").map(|x| s.bootstrap_expect = x))
+        .flag("--bootstrap-expect", "N").default("1").takes("a number of agents")
+        .help("Form a new cluster only when this many agents have met. It does not delay an agent that joins a running cluster or \
+               restarts from its data directory"),
+];
+
+fn errors(settings: &Settings, values: &Values) -> Vec<Fault> {
+    let is_refused = settings.bootstrap_expect > 1 && settings.membership == Membership::Partial;
+    Vec::from_iter(is_refused.then(|| Fault {
+        message: "`bootstrap_expect` requires full membership".into(),
+        at: location(values, "bootstrap_expect"),
+        help: Some("remove it, or set `membership` to `full`".into()),
+    }))
+}
+
+async fn check(health: &mut Health, agent: &Agent) -> Result<(), Stopped> {
+    let report = Report::read(agent).await?;
+    let is_searching = report.unready.contains(&Unready::Searching);
+    let problem = report.problem(agent).await?;
+    let waits_for = |reason, subject: &str| {
+        let cause = match (&problem, is_searching) {
+            _ if report.status.phase.is_departing() => "the agent is leaving",
+            (Some(_), true) => "see the check `joined`",
+            (Some(_), false) => "see the check `connected`",
+            (None, _) => "the state of some members has not arrived; this ends within seconds unless the check `reachable` fails",
+        };
+        report.unready.contains(&reason).then(|| format!("{subject}: {cause}"))
+    };
+    if agent.loaded().settings.membership != Membership::Partial {
+        health.require("catalog", waits_for(Unready::Catalog, "the agent has no list of services"));
+    }
+    if agent.loaded().settings.ring.status.is_some() {
+        health.require("ring", waits_for(Unready::Ring, "the ring may lack members"));
+    }
+    health.require("joined", problem.clone().filter(|_| is_searching));
+    health.report("connected", problem.filter(|_| !is_searching));
+    health.phase = report.status.phase;
+    health.ready &= report.unready.is_empty();
+    Ok(())
+}
+
+fn write_metrics(page: &mut Exposition, agent: &Agent) {
+    let current = agent.node.lifecycle().phase;
+    let phases = PHASES.map(|phase| (format!("phase=\"{phase}\""), u8::from(phase == current)));
+    page.family("lifecycle_phase", "gauge", "1 for the current phase of the agent's lifecycle, and 0 for the others.", phases);
+}
+
+/// Logs what the agent waits for and the way out, and when the wait has ended.
+async fn log_waits(agent: Arc<Agent>) -> Result<(), Stopped> {
+    let node = &agent.node;
+    let mut has_logged = false;
+    loop {
+        let wait = node.lifecycle().wait;
+        let changed = || node.wait_for_lifecycle(move |status| status.wait != wait);
+        if wait.is_none() {
+            if std::mem::take(&mut has_logged) {
+                info!(target: LOG, "the agent is in contact with its cluster");
+            }
+        } else if timeout(QUIET_TIME, changed()).await.is_err()
+            && let Some(problem) = Report::read(&agent).await?.problem(&agent).await?
+        {
+            warn!(target: LOG, "{problem}");
+            has_logged = true;
+        }
+        changed().await?;
+    }
+}

@@ -1,0 +1,118 @@
+//! Explains why the agent is not in contact with its cluster, and what ends that.
+
+use crate::agent::Agent;
+use bruit::lifecycle::{Status, Wait};
+use bruit::stacks::lifecycle::Unready;
+use bruit::{Full, Stopped};
+use std::net::SocketAddr;
+
+/// The number of members or seeds that a message names.
+const MAX_NAMED: usize = 5;
+
+/// The lifecycle and the member list at one moment.
+pub(super) struct Report {
+    pub(super) status: Status,
+    pub(super) unready: Vec<Unready>,
+    missing_seeds: Vec<SocketAddr>,
+    /// The names of the dead members.
+    dead: Vec<String>,
+    has_peers: bool,
+    is_isolated: bool,
+    is_partial: bool,
+}
+
+impl Report {
+    pub(super) async fn read(agent: &Agent) -> Result<Report, Stopped> {
+        let now = agent.node.now();
+        let read = move |full: &Full| {
+            let swim = full.swim();
+            let dead = swim.members().filter(|member| member.status == bruit::Status::Dead);
+            // While a cluster migrates between membership modes, neighbours may be missing from the member table.
+            let has_neighbours = full.core().view().is_some_and(|view| view.neighbours().next().is_some());
+            Report {
+                status: full.lifecycle().status(),
+                unready: full.unready(now),
+                missing_seeds: full.lifecycle().missing_seeds().collect(),
+                dead: dead.map(|member| member.record.name().to_owned()).collect(),
+                has_peers: has_neighbours || swim.members().skip(1).any(|member| member.is_live()),
+                is_isolated: swim.is_isolated(),
+                is_partial: swim.is_partial(),
+            }
+        };
+        agent.node.handle().inspect(read).await
+    }
+
+    /// Returns the cause and the remedy if the agent has not found its cluster, is cut off, or hears from no other member.
+    pub(super) async fn problem(&self, agent: &Agent) -> Result<Option<String>, Stopped> {
+        const NOT_FOUND: &str = "the agent has not found its cluster";
+        const WITHOUT_SEED: &str = "if that seed is gone for good, remove it from `join` and restart the agent";
+        let hears_nobody = if self.has_peers { self.is_isolated } else { !self.dead.is_empty() };
+        let Some(wait) = self.status.wait.or(hears_nobody.then_some(Wait::Members)) else { return Ok(None) };
+        let seeds = || agent.loaded().settings.join.join(", ");
+        Ok(Some(match wait {
+            Wait::Members => {
+                let cause =
+                    if self.has_peers && !self.is_isolated { "no earlier member answers" } else { "no other member answers" };
+                format!("{cause}; {}{}", self.network_remedy(agent).await?, self.removal_remedy())
+            }
+            Wait::Lookup => {
+                format!("{NOT_FOUND}: the lookup of a seed ({}) has not succeeded; check DNS; {WITHOUT_SEED}", seeds())
+            }
+            Wait::Seeds => {
+                let cause = match self.has_peers {
+                    true => format!("the seed at {} has not answered yet", list(&self.missing_seeds)),
+                    false => format!("no seed ({}) has answered yet", seeds()),
+                };
+                format!("{cause}; {}; {WITHOUT_SEED}", self.network_remedy(agent).await?)
+            }
+            Wait::SeedsSearching => {
+                format!("{NOT_FOUND}: neither have its seeds; `bruit health` on them shows what they wait for")
+            }
+            Wait::Nodes { met, expected } => format!(
+                "{NOT_FOUND}, and a new one needs {expected} agents, of which {met} have met; start the others, or lower \
+                 `bootstrap_expect` and restart the agent"
+            ),
+            Wait::Confirmation => format!("{NOT_FOUND}: {wait}; if this lasts, check that both UDP and TCP reach the agent"),
+            _ => format!("{NOT_FOUND}: {wait}; this takes a few seconds"),
+        }))
+    }
+
+    fn removal_remedy(&self) -> String {
+        match &self.dead[..] {
+            _ if self.is_partial => String::new(),
+            [] => String::new(),
+            [name] => format!("; if {name} is gone for good, run `bruit force-leave --dead`"),
+            names => format!("; if {} are gone for good, run `bruit force-leave --dead`", list(names)),
+        }
+    }
+
+    /// Returns the most likely remedy for an agent that cannot reach a member.
+    async fn network_remedy(&self, agent: &Agent) -> Result<String, Stopped> {
+        for &address in self.missing_seeds.iter().take(MAX_NAMED) {
+            let contact = agent.node.handle().contact(address).await?;
+            if let Some(mismatch) = agent.node.handle().mismatch(contact).await? {
+                return Ok(format!("the node at {address} {mismatch}"));
+            }
+            if let Some(problem) = agent.node.loopback_problem(address) {
+                return Ok(problem);
+            }
+        }
+        Ok(match agent.node.last_rejection().await? {
+            Some((address, "packet from myself")) if !agent.node.has_address(address) => {
+                format!("the node at {address} has the same name as this one: give one of them another `node` name")
+            }
+            Some((address, reason)) => {
+                format!("input from {} is rejected ({reason}): check that all agents have the same keys and label", address.ip())
+            }
+            None => "check that other agents are running, and that UDP and TCP reach them".into(),
+        })
+    }
+}
+
+fn list(items: &[impl ToString]) -> String {
+    let named = items.iter().take(MAX_NAMED).map(ToString::to_string).collect::<Vec<_>>().join(", ");
+    match items.len().saturating_sub(MAX_NAMED) {
+        0 => named,
+        more => format!("{named} and {more} more"),
+    }
+}
