@@ -14,6 +14,7 @@ mod forward;
 mod history;
 mod kv;
 mod kv_api;
+mod lifecycle;
 mod live;
 mod multicast;
 mod ports;

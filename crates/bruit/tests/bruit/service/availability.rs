@@ -94,14 +94,28 @@ fn joining_node_waits_for_state_and_its_peers_stay_available() {
 }
 
 #[test]
-fn merged_node_waits_for_the_state_of_the_other_cluster() {
+fn merge_never_takes_a_list_away() {
     let mut cluster = separate_nodes(6, &[]);
     [(1, 0), (3, 2), (4, 2), (5, 2)].into_iter().for_each(|(i, through)| join(&mut cluster, i, through));
     cluster.run(secs(10));
     join(&mut cluster, 0, 2);
-    assert!(cluster.world().run_until(secs(5), |world| world.protocol(0).swim().members().count() == 6).is_some());
-    assert_eq!(answer(&mut cluster, 0), Answer::Unavailable);
+    observe(&mut cluster, secs(5), 1, |cluster| {
+        for (i, own) in [(0, 0..2), (1, 0..2), (2, 2..6), (5, 2..6)] {
+            assert!(matches!(answer(cluster, i), Answer::Current(nodes) if own.clone().all(|node| nodes.contains(&node))));
+        }
+    });
     settle(&mut cluster, 0..6, &current(0..6));
+}
+
+#[test]
+fn many_joiners_without_state_do_not_take_a_list_away() {
+    let mut cluster = separate_nodes(6, &["node-002", "node-003", "node-004", "node-005"]);
+    join(&mut cluster, 1, 0);
+    settle(&mut cluster, 0..2, &current(0..2));
+    for joiner in 2..6 {
+        join(&mut cluster, joiner, 0);
+    }
+    observe(&mut cluster, secs(15), 2, |cluster| assert!((0..2).all(|i| answer(cluster, i) == current(0..2))));
 }
 
 #[test]
@@ -250,7 +264,9 @@ fn joiner_does_not_make_a_node_available_whose_seed_is_unreachable() {
             cluster.heal();
             assert!(settle(&mut cluster, [2], &current(0..4)) < secs(15));
         } else {
-            assert!(settle(&mut cluster, [2], &current(2..4)) < STALE_FOR);
+            observe(&mut cluster, STALE_FOR, 1_000, |cluster| assert!((2..4).all(|i| answer(cluster, i) == Answer::Unavailable)));
+            cluster.command(2, Full::bootstrap);
+            assert!(settle(&mut cluster, 2..4, &current(2..4)) < secs(2));
         }
     }
 }

@@ -1,0 +1,215 @@
+//! How simulated nodes find or form their cluster.
+
+use bruit::lifecycle::{Phase, Wait};
+use bruit::stacks::Full;
+use bruit::stacks::kv::{Kv, Mutation};
+use bruit::stacks::lifecycle::{Config, Seed};
+use bruit::testkit::{Cluster, Links};
+use bruit::{CoreConfig, Local};
+use std::sync::Arc;
+use std::time::Duration;
+
+const STEP: Duration = Duration::from_millis(5);
+
+fn secs(n: u64) -> Duration {
+    Duration::from_secs(n)
+}
+
+/// Agents with fixed addresses and the key-value store. Node `i` has the seeds `seeds[i]`.
+struct Agents {
+    cluster: Cluster,
+    seeds: Vec<Vec<u32>>,
+}
+
+impl Agents {
+    fn new(seeds: Vec<Vec<u32>>, bootstrap_expect: u32, seed: u64) -> Agents {
+        let has_seeds: Vec<bool> = seeds.iter().map(|seeds| !seeds.is_empty()).collect();
+        let make = move |local: &Local| {
+            let mut config = Config::default();
+            config.has_seeds = has_seeds[local.record.name()["node-".len()..].parse::<usize>().unwrap()];
+            config.may_be_seed = true;
+            config.bootstrap_expect = bootstrap_expect;
+            let kv = Kv::new(local.record.id(), Arc::default(), Full::take_kv(&mut local.restored.clone())).unwrap();
+            Full::full(local.seed, CoreConfig::default(), Default::default(), Arc::clone(&local.record), &local.restored)
+                .with_lifecycle(config, Box::new(drop))
+                .with_state(Arc::default(), &local.restored)
+                .with_kv(kv, Box::new(drop))
+        };
+        let mut agents = Agents { cluster: Cluster::with_protocol(seeds.len() as u32, make, |_, _, _| {}).seed(seed), seeds };
+        for i in 0..agents.seeds.len() as u32 {
+            agents.report_seeds(i);
+        }
+        agents
+    }
+
+    /// Returns `n` agents whose seed is the first, once they have formed a cluster.
+    fn star(n: usize, seed: u64) -> Agents {
+        let mut agents = Agents::new((0..n).map(|i| if i == 0 { vec![] } else { vec![0] }).collect(), 1, seed);
+        agents.until_members(0..n as u32);
+        agents.cluster.run(secs(10));
+        agents
+    }
+
+    fn report_seeds(&mut self, i: u32) {
+        let world = self.cluster.world();
+        let others = self.seeds[i as usize].iter().filter(|seed| **seed != i);
+        let seeds: Vec<Seed> = others.map(|seed| Seed::at(world.contact(i, *seed), world.address(*seed))).collect();
+        world.command(i, |full, cx| full.report_seeds(cx, &seeds));
+    }
+
+    fn restart(&mut self, i: u32) {
+        self.cluster.restart(i);
+        self.report_seeds(i);
+    }
+
+    fn phase(&mut self, i: u32) -> Phase {
+        self.cluster.protocol(i).lifecycle().status().phase
+    }
+
+    fn wait(&mut self, i: u32) -> Option<Wait> {
+        self.cluster.protocol(i).check_cluster().err()
+    }
+
+    /// Runs until all `nodes` are members, and stops within [`STEP`] of that.
+    #[track_caller]
+    fn until_members(&mut self, nodes: impl IntoIterator<Item = u32> + Clone) -> Duration {
+        let start = self.cluster.world().now();
+        while let Some(node) = nodes.clone().into_iter().find(|i| self.phase(*i) != Phase::Member) {
+            assert!(self.cluster.world().now() - start < secs(30), "node {node} waits for {:?}", self.wait(node));
+            self.cluster.run(STEP);
+        }
+        self.cluster.world().now() - start
+    }
+}
+
+#[test]
+fn rebuilt_seed_is_found_before_it_forms_a_cluster() {
+    let removals: [fn(&mut Cluster); 3] = [
+        |cluster| cluster.leave(0),
+        |cluster| cluster.world().unplug(0),
+        |cluster| {
+            cluster.kill(0);
+            cluster.command(1, |full, cx| full.force_leave(cx, "node-000", true)).unwrap();
+        },
+    ];
+    for (seed, (n, remove)) in (0..).zip([2, 3, 20].into_iter().flat_map(|n| removals.map(|remove| (n, remove)))) {
+        let mut agents = Agents::star(n, seed);
+        let put = [Mutation { key: "k".into(), value: Some(b"v".to_vec()), ttl: None, only_if: None }];
+        agents.cluster.command(1, |full, cx| full.write(cx, &put, None)).unwrap().unwrap();
+        remove(&mut agents.cluster);
+        agents.cluster.run(secs(700));
+        agents.cluster.world().set_links(Links { udp_loss_ppm: 100_000, ..Links::default() });
+        agents.cluster.wipe(0);
+        agents.restart(0);
+        for _ in 0..2_000 {
+            agents.cluster.run(STEP);
+            let is_member = agents.phase(0) == Phase::Member;
+            let full = agents.cluster.protocol(0);
+            assert!(!is_member || full.swim().members().filter(|member| member.is_live()).count() == n, "seed {seed}");
+            assert!(full.kv().unwrap().get("k").ok().is_none_or(|row| row.is_some()), "seed {seed}");
+        }
+        assert!(agents.cluster.protocol(0).kv().unwrap().is_ready(), "seed {seed}");
+    }
+}
+
+#[test]
+fn nodes_that_are_each_others_seeds_form_a_cluster() {
+    for seeds in [vec![vec![1], vec![0]], vec![vec![1], vec![2], vec![0]], vec![(0..20).collect(); 20]] {
+        let n = seeds.len() as u32;
+        assert!(Agents::new(seeds, 1, 1).until_members(0..n) < secs(4), "{n} nodes");
+    }
+}
+
+#[test]
+fn a_seed_that_is_searching_confirms_nobody() {
+    let mut agents = Agents::new(vec![vec![], vec![0], vec![1], vec![2]], 1, 1);
+    agents.cluster.kill(0);
+    agents.cluster.run(secs(600));
+    assert_eq!([1, 2, 3].map(|i| agents.wait(i)), [Wait::Seeds, Wait::SeedsSearching, Wait::SeedsSearching].map(Some));
+    agents.cluster.command(1, Full::bootstrap);
+    assert!(agents.until_members(1..4) < secs(1));
+}
+
+#[test]
+fn nodes_that_met_only_while_searching_do_not_resume() {
+    let mut agents = Agents::new(vec![vec![0, 1, 2]; 3], 1, 1);
+    agents.cluster.kill(0);
+    agents.cluster.run(secs(10));
+    for i in [1, 2] {
+        agents.restart(i);
+    }
+    agents.cluster.run(secs(60));
+    assert_eq!([1, 2].map(|i| agents.wait(i)), [Some(Wait::Seeds); 2]);
+}
+
+#[test]
+fn bootstrap_expect_delays_only_a_new_cluster() {
+    let mut agents = Agents::new(vec![vec![], vec![0], vec![0]], 3, 1);
+    agents.cluster.kill(2);
+    agents.cluster.run(secs(60));
+    assert_eq!([0, 1].map(|i| agents.wait(i)), [Some(Wait::Nodes { met: 2, expected: 3 }); 2]);
+    assert_eq!(agents.cluster.protocol(0).kv().unwrap().id(), 0);
+    agents.restart(2);
+    agents.until_members(0..3);
+    agents.cluster.run(secs(10));
+    agents.cluster.kill(0);
+    for i in [1, 2] {
+        agents.restart(i);
+    }
+    assert!(agents.until_members(1..3) < secs(5));
+}
+
+#[test]
+fn a_cluster_is_on_disk_when_it_is_reported() {
+    for (seed, survivor) in (0..20).zip([0, 1].into_iter().cycle()) {
+        let mut agents = Agents::new(vec![vec![], vec![0]], 1, seed);
+        agents.cluster.kill(1);
+        agents.cluster.run(secs(5));
+        agents.restart(1);
+        agents.until_members([1]);
+        for i in 0..2 {
+            agents.cluster.world().unplug(i);
+        }
+        agents.restart(survivor);
+        agents.cluster.run(secs(30));
+        assert_eq!(agents.phase(survivor), Phase::CutOff, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_full_disk_does_not_keep_nodes_from_their_cluster() {
+    let mut agents = Agents::new(vec![vec![], vec![0]], 1, 1);
+    for i in 0..2 {
+        agents.cluster.world().disk(i).set_full(true);
+    }
+    assert!(agents.until_members(0..2) < secs(5));
+}
+
+#[test]
+fn a_newcomer_does_not_confirm_a_node_that_is_cut_off() {
+    let mut agents = Agents::new(vec![vec![], vec![0], vec![0], vec![2]], 1, 1);
+    agents.cluster.kill(3);
+    agents.until_members(0..3);
+    agents.cluster.partition(&[2, 3]);
+    agents.cluster.run(secs(60));
+    agents.restart(3);
+    agents.cluster.run(secs(60));
+    assert_eq!([2, 3].map(|i| agents.phase(i)), [Phase::CutOff, Phase::Searching]);
+    agents.cluster.heal();
+    agents.until_members(0..4);
+}
+
+#[test]
+fn calls_to_a_missing_seed_do_not_grow_with_the_cluster() {
+    let mut agents = Agents::star(40, 1);
+    let packets = |agents: &mut Agents| {
+        let before = agents.cluster.world().total_traffic().packets;
+        agents.cluster.run(secs(60));
+        (agents.cluster.world().total_traffic().packets - before) / 60
+    };
+    let idle = packets(&mut agents);
+    agents.cluster.leave(0);
+    agents.cluster.run(secs(30));
+    let missing = packets(&mut agents);
+    assert!((idle..idle + 8).contains(&missing), "{missing} packets a second without the seed, and {idle} with it");
+}
