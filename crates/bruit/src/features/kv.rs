@@ -224,7 +224,7 @@ impl Database<'_> {
 
     /// Waits at most `within` for the replica to become [ready](SyncStatus::ready), and returns whether it did.
     ///
-    /// A node without seeds and data starts a new cluster and is ready at once. Once [`join`](crate::Node::join) has returned, it
+    /// A node without seeds and data starts a new cluster, and is ready when it has started. Once [`join`](crate::Node::join) has returned, it
     /// is not ready until it has the cluster's data. [`sync_status`](Database::sync_status) shows what a node is waiting for.
     ///
     /// # Errors

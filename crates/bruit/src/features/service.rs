@@ -21,8 +21,8 @@
 //!
 //! # Availability
 //!
-//! * A node that has seeds or remembered peers returns [`ServiceError::NotSynced`] until it has the member list and the state of
-//!   every live member. So does a node that has just merged into a cluster of at least its own size.
+//! * A node returns [`ServiceError::NotSynced`] until it has [found its cluster](crate::Node::lifecycle) and has the state of every
+//!   live member.
 //! * A node that loses all its peers at once keeps its last catalog, marked [stale](Catalog::is_stale), for the time set with
 //!   [`Builder::services_stale_for`](crate::Builder::services_stale_for). It then returns [`ServiceError::NotSynced`] until it
 //!   reaches a member again, or the dead members are [removed](crate::Node::force_leave).

@@ -3,7 +3,7 @@
 //!
 //! | lifecycle | catalog |
 //! |---|---|
-//! | searching, or has announced its leave | unavailable |
+//! | searching or leaving | unavailable |
 //! | member | current, once the state of the members has arrived. Later joiners do not change that |
 //! | cut off | the last list, marked stale, for the stale time; unavailable afterwards, or if there was no list |
 
@@ -113,8 +113,9 @@ impl Availability {
         if !self.awaited.is_empty() && (self.awaited.len() <= MAX_SCANNED_PER_TURN || now >= self.next_scan) {
             self.scan_awaited(swim, state, now);
         }
+        let is_leaving = matches!(sources.lifecycle.status().phase, lifecycle::Phase::Leaving | lifecycle::Phase::Left);
         self.phase = match (sources.lifecycle.link_phase(), self.phase) {
-            _ if swim.is_leaving() => Phase::Syncing,
+            _ if is_leaving => Phase::Syncing,
             (lifecycle::Phase::Member, Phase::Syncing) if !state.is_running() || !self.has_all_state(swim, now) => Phase::Syncing,
             (lifecycle::Phase::Member, _) => {
                 self.awaited.clear();

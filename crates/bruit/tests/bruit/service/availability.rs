@@ -234,7 +234,7 @@ fn leaving_node_is_unavailable_at_once() {
     assert_eq!(answer(&mut cluster, 0), Answer::Unavailable);
 }
 
-/// Returns nodes that expect seeds, but have not been given any yet.
+/// Returns nodes that expect seeds, but have not been given any yet. [`be_first`] gives one none.
 fn nodes_awaiting_seeds(n: u32) -> Cluster {
     let make = |local: &Local| {
         let full = Full::full(local.seed, CoreConfig::default(), Default::default(), Arc::clone(&local.record), &local.restored);
@@ -244,6 +244,10 @@ fn nodes_awaiting_seeds(n: u32) -> Cluster {
         full.with_state(Arc::default(), &local.restored).with_services(vec![web()], STALE_FOR, Box::new(|_| {}))
     };
     Cluster::with_protocol(n, make, |_, _, _| {})
+}
+
+fn be_first(cluster: &mut Cluster, i: u32) {
+    cluster.command(i, |full, cx| full.report_seeds(cx, &[]));
 }
 
 fn set_seed(cluster: &mut Cluster, i: u32, seed: u32) {
@@ -256,6 +260,7 @@ fn joiner_does_not_make_a_node_available_whose_seed_is_unreachable() {
     for heals in [true, false] {
         let mut cluster = nodes_awaiting_seeds(4);
         cluster.partition(&[2, 3]);
+        be_first(&mut cluster, 0);
         [(1, 0), (2, 0)].into_iter().for_each(|(i, seed)| set_seed(&mut cluster, i, seed));
         cluster.run(secs(5));
         set_seed(&mut cluster, 3, 2);
@@ -288,6 +293,7 @@ fn dead_seed_does_not_delay_a_node_that_its_cluster_contacts() {
         let mut cluster = nodes_awaiting_seeds(n);
         let dead = n - 1;
         cluster.kill(dead);
+        be_first(&mut cluster, 0);
         (1..dead).for_each(|i| set_seed(&mut cluster, i, 0));
         cluster.run(secs(10));
         cluster.kill(0);

@@ -110,7 +110,14 @@ impl Cluster {
         self.log.try_iter().collect()
     }
 
-    pub(super) fn ask(&mut self, i: u32, query: Query) -> Started {
+    pub(super) fn ask(&mut self, i: u32, mut query: Query) -> Started {
+        let full = self.world.protocol(i);
+        // A node that is not in contact with its cluster asks only members that the query names.
+        if full.check_cluster().is_err() {
+            for member in full.swim().members().filter(|member| member.is_live()) {
+                query = query.member(member.record.name());
+            }
+        }
         self.world.command(i, |full, cx| full.query(cx, query)).unwrap().unwrap()
     }
 
