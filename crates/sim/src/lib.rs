@@ -20,7 +20,7 @@ mod world;
 
 pub use crash_mid_send::CrashMidSend;
 pub use deprecated::*;
-pub use links::{Bandwidth, Burst, Delay, LinkModel, Links, Uplink};
+pub use links::{Bandwidth, Burst, Delay, Direction, LinkModel, Links, Uplink};
 pub use solo::{Observer, Order, SentTraffic, Solo, Stalls};
 #[doc(hidden)]
 pub use sort::sort_by_key;

@@ -7,7 +7,7 @@ mod regions;
 
 use bruit_proto::Rng;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
@@ -193,6 +193,15 @@ pub(crate) enum HostStatus {
     Gone,
 }
 
+/// The traffic of a host that a firewall drops.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Direction {
+    /// What is sent to the host.
+    Inbound,
+    /// What is sent to the host, and what it sends.
+    Both,
+}
+
 /// The network state. It changes only at bucket boundaries, so all nodes see the same state within a bucket.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Network {
@@ -200,6 +209,10 @@ pub(crate) struct Network {
     pub(crate) cuts: Cuts,
     /// The directed links on which a firewall refuses new connections.
     pub(crate) rejects: BTreeSet<(u32, u32)>,
+    /// The hosts whose firewall drops datagrams.
+    pub(crate) udp_blocks: BTreeMap<u32, Direction>,
+    /// The hosts whose firewall drops TCP segments.
+    pub(crate) tcp_blocks: BTreeSet<u32>,
     pub(crate) hosts: Vec<HostStatus>,
     pub(crate) ports: Vec<u16>,
     /// For each host, the time in microseconds until which inbound packets are held. They then arrive all at once.
@@ -239,7 +252,13 @@ impl Network {
 
     /// Returns `true` if TCP segments can travel in both directions between two hosts.
     pub(crate) fn connects(&self, a: u32, b: u32) -> bool {
-        self.hosts[b as usize] != HostStatus::Gone && !self.cuts.has(a, b) && !self.cuts.has(b, a)
+        let is_blocked = self.tcp_blocks.contains(&a) || self.tcp_blocks.contains(&b);
+        self.hosts[b as usize] != HostStatus::Gone && !is_blocked && !self.cuts.has(a, b) && !self.cuts.has(b, a)
+    }
+
+    /// Returns `true` if a cut or a firewall drops the datagrams from one host to another.
+    pub(crate) fn drops_datagrams(&self, from: u32, to: u32) -> bool {
+        self.cuts.has(from, to) || self.udp_blocks.contains_key(&to) || self.udp_blocks.get(&from) == Some(&Direction::Both)
     }
 }
 

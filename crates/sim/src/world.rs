@@ -15,7 +15,7 @@ mod streams;
 mod tests;
 mod traffic;
 
-use crate::links::{Bandwidth, GROUP, HostStatus, LinkModel, Links, Network, PORT};
+use crate::links::{Bandwidth, Direction, GROUP, HostStatus, LinkModel, Links, Network, PORT};
 use crate::sort_by_key;
 use crate::wheel::{Entry, Wheel};
 use bottleneck::Bottleneck;
@@ -224,6 +224,8 @@ where
     }
 
     /// Returns the disk of host `i`.
+    ///
+    /// A clone is a backup. To restore it, assign it here while the host has no process: `*world.disk(i) = backup`.
     pub fn disk(&mut self, i: u32) -> &mut Disk {
         &mut self.hosts[i as usize].disk
     }
@@ -350,6 +352,18 @@ where
         self.shared.network.rejects.insert((from, to));
     }
 
+    /// Silently drops the datagrams of host `i`, multicasts included. Streams are not affected.
+    pub fn block_udp(&mut self, i: u32, direction: Direction) {
+        self.shared.log(|| format!("UDP is blocked at {i} ({direction:?})"));
+        self.shared.network.udp_blocks.insert(i, direction);
+    }
+
+    /// Silently drops the TCP segments to and from host `i`, so open connections stall too. Datagrams are not affected.
+    pub fn block_tcp(&mut self, i: u32) {
+        self.shared.log(|| format!("TCP is blocked at {i}"));
+        self.shared.network.tcp_blocks.insert(i);
+    }
+
     /// Partitions the hosts in `side` from all others, in both directions.
     pub fn partition(&mut self, side: &[u32]) {
         self.shared.log(|| format!("{side:?} are cut off"));
@@ -367,11 +381,13 @@ where
         *clog = until.max(*clog);
     }
 
-    /// Removes all cuts, partitions and rejecting firewalls.
+    /// Removes all cuts, partitions and firewalls.
     pub fn heal(&mut self) {
         self.shared.log(|| "all cuts heal".into());
         self.shared.network.cuts.heal();
         self.shared.network.rejects.clear();
+        self.shared.network.udp_blocks.clear();
+        self.shared.network.tcp_blocks.clear();
     }
 
     /// Returns the link properties.

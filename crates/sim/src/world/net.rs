@@ -99,7 +99,7 @@ impl NetContext<'_> {
         if bytes.len() > links.mtu {
             return self.traffic.oversized += 1;
         }
-        if self.network.cuts.has(self.me, to) {
+        if self.network.drops_datagrams(self.me, to) {
             self.report_send(to, None);
             return self.traffic.cut += 1;
         }
@@ -119,7 +119,7 @@ impl NetContext<'_> {
         }
         let Some(left) = network.links.depart(self.at, bytes.len(), self.uplink) else { return self.traffic.lost += 1 };
         for to in network.multicast_receivers(me) {
-            if network.cuts.has(me, to) {
+            if network.drops_datagrams(me, to) {
                 self.traffic.cut += 1;
                 continue;
             }

@@ -402,3 +402,34 @@ fn connection_to_a_slow_host_opens_promptly_and_once() {
     world.run(seconds(20));
     assert_eq!((opened(&world), world.protocol(1).received.contains(&0)), (1, true));
 }
+
+#[test]
+fn udp_block_drops_datagrams_only() {
+    for (direction, is_heard) in [(Direction::Inbound, true), (Direction::Both, false)] {
+        let mut world = world(2, 1, Links::default());
+        world.block_udp(1, direction);
+        stream_numbers(&mut world, 10, Class::Bulk, seconds(5));
+        world.run(seconds(1));
+        assert_eq!(world.traffic(1).heard, 0);
+        assert_eq!(world.traffic(0).heard > 0, is_heard);
+        assert_eq!(world.protocol(1).received.len(), 10);
+        world.heal();
+        world.run(seconds(1));
+        assert!(world.traffic(0).heard > 0 && world.traffic(1).heard > 0);
+    }
+}
+
+#[test]
+fn tcp_block_stalls_streams_only() {
+    for blocked in [0, 1] {
+        let mut world = world(2, 1, Links::default());
+        world.block_tcp(blocked);
+        stream_numbers(&mut world, 10, Class::Bulk, seconds(20));
+        world.run(seconds(2));
+        assert!(world.traffic(1).heard > 0);
+        assert_eq!(world.traffic(1).stream_bytes_heard, 0);
+        world.heal();
+        world.run(seconds(5));
+        assert!(world.traffic(1).stream_bytes_heard > 0);
+    }
+}
