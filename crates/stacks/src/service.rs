@@ -8,6 +8,7 @@ mod catalog;
 mod definition;
 pub(crate) mod encoding;
 mod error;
+mod publication;
 mod shards;
 mod tracker;
 
@@ -19,6 +20,7 @@ use crate::beside::Host;
 use crate::{Full, FullEvent};
 use bruit_proto::{Context, Duration};
 use bruit_state::{Refused, State};
+use publication::Publication;
 use tracker::{Sources, Tracker};
 
 /// The maximum number of services on a node. They take at most 64 of its 256 keys of endpoint state, and 37 of its 64 KiB.
@@ -84,6 +86,7 @@ impl Full {
     #[must_use]
     pub fn with_services(mut self, services: Vec<Service>, stale_for: Duration, listener: CatalogListener) -> Full {
         self.add_host(ServiceHost { tracker: Tracker::new(stale_for), initial: services, listener });
+        self.add_host(Publication::default());
         self
     }
 

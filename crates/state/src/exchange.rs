@@ -198,6 +198,7 @@ impl<S: Spread> State<S> {
     }
 
     pub(crate) fn on_syn(&mut self, cx: &mut Context<'_, Self>, from: Origin, syn: &Syn) {
+        let is_copy_new = self.note_copy_in_syn(from, syn);
         let (mut wants, mut to_send) = (Vec::new(), Vec::new());
         let omitted_checksum = self.exchanges.omitted_checksum.take().filter(|(peer, _)| Some(*peer) == from.peer);
         let mut listed = syn.digests.iter().map(|digest| digest.node).peekable();
@@ -232,7 +233,11 @@ impl<S: Spread> State<S> {
             return;
         }
         self.counters.acks += 1;
+        let check_again = from.peer.filter(|_| is_copy_new && self.ends_own_transfer(&deltas));
         cx.reply(from.path, Message::Ack(Ack { wants, deltas, more, shadow: false }));
+        if let Some(peer) = check_again {
+            self.check_copy(cx, peer);
+        }
         if differs {
             self.counters.differing += 1;
             self.reconcile_range(cx, from, syn.from, syn.to);
@@ -255,6 +260,7 @@ impl<S: Spread> State<S> {
     }
 
     pub(crate) fn on_ack(&mut self, cx: &mut Context<'_, Self>, from: Origin, ack: Ack) {
+        let is_copy_new = self.note_copy(from, &ack.wants);
         let mut to_send = Vec::new();
         for want in &ack.wants {
             let Some(entry) = self.table.get(want.node) else { continue };
@@ -274,9 +280,13 @@ impl<S: Spread> State<S> {
             let Ack { wants, deltas: ack, .. } = ack;
             self.exchanges.trace = Some(Exchange { wants, ack, ack2: deltas.clone(), ..open });
         }
+        let check_again = from.peer.filter(|_| is_copy_new && self.ends_own_transfer(&deltas));
         if !deltas.is_empty() || self.config.beats() {
             self.counters.ack2s += 1;
             cx.reply(from.path, Message::Ack2(Ack2 { deltas, more }));
+        }
+        if let Some(peer) = check_again {
+            self.check_copy(cx, peer);
         }
         self.continue_exchange(cx, from, ack.more && progress);
     }

@@ -40,6 +40,7 @@
 mod apply;
 mod command;
 mod config;
+mod copies;
 mod counters;
 mod delta;
 mod deprecated;

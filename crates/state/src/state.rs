@@ -1,5 +1,6 @@
 use crate::command::Repeats;
 use crate::config::Config;
+use crate::copies::Copies;
 use crate::counters::Counters;
 use crate::delta::{Delta, fit};
 use crate::detect::Detection;
@@ -74,6 +75,7 @@ pub struct State<S: Spread = Relay> {
     pub(crate) tree: Tree,
     pub(crate) exchanges: Exchanges,
     pub(crate) repair: Repair,
+    pub(crate) copies: Copies,
     pub(crate) rebuild: Option<Rebuild>,
     pub(crate) detection: Detection,
     pub(crate) phi_log: PhiLog,
@@ -113,6 +115,7 @@ impl<S: Spread> State<S> {
             tree: Tree::default(),
             exchanges: Exchanges::default(),
             repair: Repair::default(),
+            copies: Copies::default(),
             rebuild: None,
             detection: Detection::default(),
             phi_log: PhiLog::default(),

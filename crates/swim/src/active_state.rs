@@ -9,6 +9,7 @@ use crate::persistence::Persistence;
 use crate::port_watch::PortWatch;
 use crate::probe::PingRelays;
 use crate::reachability::Reachability;
+use crate::record_check::RecordChecks;
 use crate::suspicion::Suspicions;
 use crate::sync::SyncSessions;
 use bruit_kit::Lamport;
@@ -27,6 +28,7 @@ pub(crate) struct ActiveState {
     pub(crate) isolation: Isolation,
     pub(crate) pacing: Pacing,
     pub(crate) reachability: Reachability,
+    pub(crate) record_checks: RecordChecks,
     pub(crate) counters: Counters,
     /// The Lamport clock that orders intents: leave, force-leave and prune.
     pub(crate) clock: Lamport,
@@ -45,6 +47,7 @@ bruit_kit::idle!(ActiveState {
     isolation: Isolation::FRESH,
     pacing: Pacing::FRESH,
     reachability: Reachability::FRESH,
+    record_checks: RecordChecks::FRESH,
     counters: Counters::FRESH,
     clock: Lamport::START,
 });

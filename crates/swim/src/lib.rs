@@ -31,6 +31,7 @@
 //! | `leave` | graceful and forced leave |
 //! | `maintenance` | periodic work: reconnecting, seeds, tombstone expiry, and recovery from long pauses |
 //! | `reachability` | detection of blocked UDP and of a wrong advertised address |
+//! | `record_check` | confirmation that given members have the local record |
 //! | `partial_view`, `duplicate_name` | operation under partial membership |
 //! | `active_state` | state that an idle node does not allocate |
 //! | `dialect` | the differences from memberlist |
@@ -57,6 +58,7 @@ mod persistence;
 mod port_watch;
 mod probe;
 mod reachability;
+mod record_check;
 mod suspicion;
 mod suspicion_log;
 mod sync;

@@ -274,7 +274,7 @@ impl Swim {
             return;
         }
         if digest == self.advertised_digest() {
-            self.unconfirmed_deaths = 0;
+            self.on_equal_view(peer);
             if self.active.isolation.mismatch.count > 0 {
                 self.active.isolation.mismatch.count = 0;
             }

@@ -102,6 +102,36 @@ impl Services {
         self.command(move |full, cx| full.deregister_service(cx, &name)).await
     }
 
+    /// Makes [`unconfirmed`](Services::unconfirmed) wait for this node's services as they are now, instead of those with which it
+    /// started. Call it if their first health checks end after the start.
+    ///
+    /// # Errors
+    /// Returns [`ServiceError`] if services are unavailable on this node, or it has stopped.
+    ///
+    /// # Cancel safety
+    /// The call may or may not have taken effect.
+    pub async fn confirm(&self) -> Result<(), ServiceError> {
+        self.command(|full, cx| {
+            full.confirm_services(cx);
+            Ok(())
+        })
+        .await
+    }
+
+    /// Returns the names of the members that have yet to show that they list the services with which this node started. The list
+    /// is empty while the node has not found its cluster. Returns `None` once the wait is over, and a rolling restart can move on.
+    ///
+    /// All members are asked in a cluster of up to 65, and 16 in a larger one. Silent ones are awaited for three seconds.
+    ///
+    /// # Errors
+    /// Returns [`ServiceError`] if services are unavailable on this node, or it has stopped.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe.
+    pub async fn unconfirmed(&self) -> Result<Option<Vec<String>>, ServiceError> {
+        self.command(|full, cx| Ok((!full.are_services_published(cx.now)).then(|| full.members_awaiting_services(cx.now)))).await
+    }
+
     /// Returns the current catalog. This takes constant time and does not involve the node's task.
     ///
     /// # Errors

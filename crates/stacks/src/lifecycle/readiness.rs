@@ -21,6 +21,8 @@ pub enum Unready {
     Catalog,
     /// Its ring may lack members.
     Ring,
+    /// The members have not confirmed yet that they have its services.
+    Services,
 }
 
 impl Full {
@@ -33,7 +35,8 @@ impl Full {
     }
 
     /// Returns all reasons why the node is not ready.
-    pub fn unready(&self, _now: Time) -> Vec<Unready> {
+    #[cfg_attr(not(feature = "state"), expect(unused_variables, reason = "only services depend on the time"))]
+    pub fn unready(&self, now: Time) -> Vec<Unready> {
         let phase = self.lifecycle().status().phase;
         let reasons = [
             (Unready::Searching, phase == Phase::Searching),
@@ -48,6 +51,8 @@ impl Full {
             ),
             #[cfg(feature = "state")]
             (Unready::Ring, self.ring_control().is_some_and(|control| !control.is_discovered())),
+            #[cfg(feature = "state")]
+            (Unready::Services, !self.are_services_published(now)),
         ];
         reasons.into_iter().filter_map(|(reason, applies)| applies.then_some(reason)).collect()
     }

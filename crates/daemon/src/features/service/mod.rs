@@ -21,7 +21,7 @@ use crate::health::Health;
 use crate::settings::{Fault, Location, Settings};
 use axum::routing::{delete, get, post, put};
 use bruit::service::MAX_SERVICES_PER_NODE;
-use bruit::{Builder, CallError, Membership};
+use bruit::{Builder, CallError, Membership, Stopped};
 use bruit_http::Routes;
 use std::future::ready;
 use std::sync::Arc;
@@ -32,6 +32,8 @@ pub(crate) use restore::{RestoreError, Restored};
 pub(crate) use settings::{FIELDS, ServiceSettings, to_fields};
 
 const LOG: &str = "bruit::agent::service";
+/// The maximum number of members that a health check names.
+const MAX_NAMED_MEMBERS: usize = 3;
 
 pub(super) const FEATURE: Feature = Feature {
     cluster_paths: &["/v1/services", "/v1/instances", "/v1/sd"],
@@ -46,10 +48,7 @@ pub(super) const FEATURE: Feature = Feature {
     configure: |node, settings, _| configure(node, settings),
     reload_errors,
     reload: |agent, new, changed| Box::pin(reload(agent, new, changed)),
-    health: |health, agent, _| {
-        check(health, agent);
-        Box::pin(ready(Ok(())))
-    },
+    health: |health, agent, _| Box::pin(check(health, agent)),
     metrics: |page, agent| {
         metrics::write(page, agent);
         Box::pin(ready(Ok(())))
@@ -103,10 +102,28 @@ async fn reload(agent: &Agent, new: &Settings, changed: &[&str]) -> Result<(), C
     Ok(())
 }
 
-/// A rolling restart moves on once this agent is ready, so by then its instances must have their true status.
-fn check(health: &mut Health, agent: &Agent) {
-    if !agent.services.table().instances.is_empty() {
-        let problem = "the first check of a service has not finished yet";
-        health.require("services", agent.services.is_starting().then(|| problem.into()));
+/// A rolling restart moves on once this agent is ready, so by then the members must have its instances with their true status.
+async fn check(health: &mut Health, agent: &Agent) -> Result<(), Stopped> {
+    if agent.services.table().instances.is_empty() {
+        return Ok(());
+    }
+    let problem = if agent.services.is_starting() {
+        Some("the first check of a service has not finished yet".into())
+    } else {
+        agent.services.services.unconfirmed().await.ok().flatten().map(|members| describe_unconfirmed(&members))
+    };
+    health.require("services", problem);
+    Ok(())
+}
+
+fn describe_unconfirmed(members: &[String]) -> String {
+    let names = members[..members.len().min(MAX_NAMED_MEMBERS)].join(", ");
+    let problem = "this agent's services are not confirmed by";
+    match members.len().saturating_sub(MAX_NAMED_MEMBERS) {
+        _ if members.is_empty() => {
+            format!("{problem} any member yet, because it has not found its cluster; see the other checks")
+        }
+        0 => format!("{problem} {names} yet; if this lasts, check that UDP reaches them"),
+        more => format!("{problem} {names} and {more} more yet; if this lasts, check that UDP reaches them"),
     }
 }

@@ -220,7 +220,11 @@ impl Registry {
                 }
             }
         }
-        self.is_starting.fetch_and(!is_checked, Ordering::Relaxed);
+        if is_checked && self.is_starting() {
+            // This fails only if the node has stopped or has no services.
+            _ = self.services.confirm().await;
+            self.is_starting.store(false, Ordering::Relaxed);
+        }
         refused
     }
 

@@ -1,0 +1,116 @@
+//! A node's services count as published only when the other members list them.
+#![cfg(feature = "state")]
+
+use crate::service_world::{hosts, lists, lossy, secs, services, settled, start, web};
+use bruit_proto::{Duration, plant};
+use bruit_sim::{World, name};
+use bruit_stacks::Full;
+use bruit_stacks::service::Status;
+
+fn is_published(world: &mut World<Full>, i: u32) -> bool {
+    world.entry(i, |node, now| node.protocol().are_services_published(now.mono))
+}
+
+/// Returns the time until the services of node `i` are published, to the millisecond.
+fn until_published(world: &mut World<Full>, i: u32) -> Duration {
+    let began = world.now();
+    while !is_published(world, i) {
+        assert!(world.now() - began < secs(20), "the services are never published");
+        world.run(Duration::from_millis(1));
+    }
+    world.now() - began
+}
+
+fn restart(world: &mut World<Full>, i: u32) {
+    world.command(i, |full, cx| full.leave(cx));
+    world.run(Duration::from_millis(300));
+    world.kill(i);
+    start(world, i);
+}
+
+/// Restarts some nodes in turn. Returns whether all members listed each of them as soon as it was published.
+fn is_rolling_restart_safe(n: u32, seed: u64, count: usize, loss: u32) -> bool {
+    let mut world = settled(hosts(n, seed, move |_| Some(services(count))));
+    world.set_links(lossy(loss));
+    (1..n.min(4)).all(|restarted| {
+        restart(&mut world, restarted);
+        let elapsed = until_published(&mut world, restarted);
+        assert!(loss > 0 || elapsed < secs(1), "seed {seed}: {elapsed:?}");
+        let is_listed = (0..n).all(|i| i == restarted || lists(&world, i, restarted));
+        world.run(secs(5));
+        is_listed
+    })
+}
+
+#[test]
+fn all_members_list_the_services_once_they_are_published() {
+    for seed in 0..4 {
+        for (n, count, loss) in [(2, 1, 0), (8, 64, 0), (8, 16, 5), (24, 8, 0), (24, 1, 10)] {
+            assert!(is_rolling_restart_safe(n, seed, count, loss), "seed {seed}, {n} nodes, {count} services, {loss} % loss");
+        }
+    }
+}
+
+#[test]
+fn readiness_without_confirmation_is_detected() {
+    plant("ready before peers have its services");
+    assert!(!is_rolling_restart_safe(8, 0, 64, 0));
+}
+
+#[test]
+fn silent_and_stateless_members_delay_by_seconds() {
+    let mut world = settled(hosts(5, 1, |i| (i != 3).then(|| services(1))));
+    world.cut(4, 1);
+    restart(&mut world, 1);
+    world.run(secs(2));
+    assert_eq!(world.entry(1, |node, now| node.protocol().members_awaiting_services(now.mono)), [name(3), name(4)]);
+    assert!(until_published(&mut world, 1) < secs(3));
+}
+
+#[test]
+fn node_that_reaches_no_member_is_not_published() {
+    let mut world = settled(hosts(4, 1, |_| Some(services(1))));
+    world.partition(&[1]);
+    restart(&mut world, 1);
+    world.run(secs(60));
+    assert!(!is_published(&mut world, 1));
+    world.heal();
+    until_published(&mut world, 1);
+}
+
+#[test]
+fn only_an_explicit_confirmation_waits_again() {
+    let mut world = settled(hosts(5, 1, |_| Some(services(1))));
+    world.command(1, |full, cx| full.confirm_services(cx));
+    assert!(is_published(&mut world, 1), "nothing has changed");
+    let joiner = world.add();
+    start(&mut world, joiner);
+    for _ in 0..100 {
+        world.run(Duration::from_millis(10));
+        assert!(is_published(&mut world, 1));
+    }
+    world.command(1, |full, cx| full.register_service(cx, &web().with_status(Status::Failing))).unwrap();
+    assert!(is_published(&mut world, 1));
+    world.command(1, |full, cx| full.confirm_services(cx));
+    assert!(!is_published(&mut world, 1));
+    until_published(&mut world, 1);
+    assert!((0..6).all(|i| !lists(&world, i, 1)));
+}
+
+#[test]
+fn first_node_and_nodes_without_services_are_published_at_once() {
+    let mut world = hosts(2, 1, |i| Some(if i == 0 { services(1) } else { Vec::new() }));
+    for i in 0..2 {
+        start(&mut world, i);
+        assert!(is_published(&mut world, i));
+    }
+}
+
+#[test]
+fn large_cluster_is_sampled() {
+    let mut world = settled(hosts(80, 1, |i| Some(if i == 1 { services(1) } else { Vec::new() })));
+    world.command(1, |full, cx| full.register_service(cx, &web().with_status(Status::Failing))).unwrap();
+    world.command(1, |full, cx| full.confirm_services(cx));
+    assert_eq!(world.entry(1, |node, now| node.protocol().members_awaiting_services(now.mono)).len(), 16);
+    assert!(until_published(&mut world, 1) < secs(1));
+}
