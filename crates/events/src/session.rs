@@ -50,6 +50,12 @@ impl<S: Spread> Events<S> {
         true
     }
 
+    /// Starts a repair session with a peer whose digests do not arrive, unless one is in progress or the last one was too recent.
+    pub fn sync_with(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
+        // Most such sessions find no difference, which must not increase the backoff.
+        self.start_ledger_exchange(cx, peer);
+    }
+
     pub(crate) fn on_opened(&mut self, cx: &mut Context<'_, Self>, stream: StreamId) {
         if let Some(session) = self.sessions.get(stream).filter(|session| session.is_connecting()) {
             let in_flight = self.store.entries().rev().take_while(|stored| stored.age(cx.now) < self.config.quiet).count();

@@ -54,6 +54,11 @@ impl History {
         }
     }
 
+    /// Starts a sync session with a peer whose digests do not arrive, unless an outbound one is active.
+    pub fn sync_with(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
+        self.start_session(cx, peer, true);
+    }
+
     pub(crate) fn on_opened(&mut self, cx: &mut Context<'_, Self>, stream: StreamId) {
         if let Some(session) = self.sessions.get(stream).filter(|session| session.is_connecting()) {
             queue_turn(session, Response::opening(&self.log));

@@ -7,6 +7,7 @@ use crate::beside::{
     KV_KEY, StateHooks,
     shared::{SharedKeyHooks, path},
 };
+use crate::catch_up::CatchUp;
 use crate::core::{Core, CoreConfig, Membership};
 use bruit_events::{self as events, EventId, Events, Filter};
 use bruit_history::{self as history, EntryId, History, Operation};
@@ -45,7 +46,9 @@ impl Full {
         let (me, session) = (record.id(), record.session());
         let core = Core::new(seed, core, record).with_persistence(&restored.part::<InCore<History, OptionalState>>());
         let history = History::new(me, session, history, &restored.part::<at::Own<Full>>());
-        Beside::with(seed, core, history, None).with_default_lifecycle(restored)
+        let mut full = Beside::with(seed, core, history, None).with_default_lifecycle(restored);
+        full.add_host(CatchUp);
+        full
     }
 
     /// Sizes the event window for `rate`. Call this before the node starts. See [`Core::with_max_event_rate`].
@@ -224,6 +227,7 @@ impl Full {
                 },
             },
         };
+        self.core.swim.enable_state_streams();
         let state = State::new(me, config).with_session(self.swim().me().record.session());
         self.install_state(
             state.with_internal_values(crate::internal_keys::is_internal).with_persistence(&restored.part::<at::Also<Full>>()),

@@ -5,6 +5,7 @@
 
 pub mod beside;
 pub mod carrier;
+mod catch_up;
 mod core;
 mod deprecated;
 mod event_set;

@@ -16,8 +16,8 @@ use crate::wire::{SUM_MASK, base, digest_size};
 use bruit_proto::{Context, Origin, Path, PeerId, Time};
 
 /// The bounds of the node id range.
-const MIN_ID: PeerId = PeerId(1);
-const MAX_ID: PeerId = PeerId(u64::MAX >> 1);
+pub(crate) const MIN_ID: PeerId = PeerId(1);
+pub(crate) const MAX_ID: PeerId = PeerId(u64::MAX >> 1);
 /// The largest range that is compared by digests: 16 nodes, a message of 200 bytes. Larger ranges are split first.
 const MAX_LEAF_NODES: usize = 16;
 /// The size of a SYN header: tag, range, base, count. An ACK header is smaller: tag, flags, base, two counts.
@@ -30,6 +30,15 @@ const CHECKSUM_SIZE: usize = 1 + 6;
 pub(crate) enum Destination {
     Peer(PeerId),
     Reply(Origin),
+}
+
+/// The result of comparing the digests of a SYN with the local table.
+pub(crate) struct Difference {
+    pub(crate) wants: Vec<Digest>,
+    /// The nodes whose state the peer lacks, each with the version to send above.
+    pub(crate) to_send: Vec<(PeerId, u64)>,
+    /// The local digests of the dormant nodes that the SYN omits.
+    dormant: Vec<Digest>,
 }
 
 #[derive(Debug, Default)]
@@ -197,10 +206,9 @@ impl<S: Spread> State<S> {
         cx.reply(from.path, Message::Sums(Sums { from: low, parts }));
     }
 
-    pub(crate) fn on_syn(&mut self, cx: &mut Context<'_, Self>, from: Origin, syn: &Syn) {
-        let is_copy_new = self.note_copy_in_syn(from, syn);
+    /// Compares the digests of a SYN with the local ones. Its sender may have left out the dormant nodes.
+    pub(crate) fn compare_digests(&mut self, cx: &mut Context<'_, Self>, syn: &Syn, omits_dormant: bool) -> Difference {
         let (mut wants, mut to_send) = (Vec::new(), Vec::new());
-        let omitted_checksum = self.exchanges.omitted_checksum.take().filter(|(peer, _)| Some(*peer) == from.peer);
         let mut listed = syn.digests.iter().map(|digest| digest.node).peekable();
         let (mut dormant, is_dormant) = (Vec::new(), self.dormant_filter(cx.now));
         for (node, entry) in self.table.known(syn.from, syn.to) {
@@ -208,13 +216,12 @@ impl<S: Spread> State<S> {
             if listed.peek() == Some(&node) {
                 continue;
             }
-            if omitted_checksum.is_some() && is_dormant(entry) {
+            if omits_dormant && is_dormant(entry) {
                 dormant.push(entry.endpoint.digest(node));
             } else {
                 to_send.push((node, 0));
             }
         }
-        let differs = omitted_checksum.is_some_and(|(_, sum)| checksum_of(dormant.into_iter()) & SUM_MASK != sum);
         for digest in &syn.digests {
             self.on_own_digest(cx, *digest);
             let mine = self.table.get(digest.node).filter(|entry| !entry.endpoint.is_blank());
@@ -227,6 +234,14 @@ impl<S: Spread> State<S> {
             }
         }
         wants.retain(|want| !self.is_quarantined(cx, want.node, want.generation));
+        Difference { wants, to_send, dormant }
+    }
+
+    pub(crate) fn on_syn(&mut self, cx: &mut Context<'_, Self>, from: Origin, syn: &Syn) {
+        let is_copy_new = self.note_copy_in_syn(from, syn);
+        let omitted_checksum = self.exchanges.omitted_checksum.take().filter(|(peer, _)| Some(*peer) == from.peer);
+        let Difference { wants, mut to_send, dormant } = self.compare_digests(cx, syn, omitted_checksum.is_some());
+        let differs = omitted_checksum.is_some_and(|(_, sum)| checksum_of(dormant.into_iter()) & SUM_MASK != sum);
         self.batch_if_linked(cx, from.peer, &mut to_send);
         let (deltas, more) = self.deltas(cx, &wants, &to_send);
         if wants.is_empty() && deltas.is_empty() && !self.config.beats() {
@@ -251,18 +266,29 @@ impl<S: Spread> State<S> {
         wants: &[Digest],
         to_send: &[(PeerId, u64)],
     ) -> (Vec<Delta>, bool) {
+        self.deltas_within(cx, wants, to_send, self.config.packet)
+    }
+
+    /// Like [`deltas`](State::deltas), for a message of up to `limit` bytes.
+    pub(crate) fn deltas_within(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        wants: &[Digest],
+        to_send: &[(PeerId, u64)],
+        limit: usize,
+    ) -> (Vec<Delta>, bool) {
         let all: Vec<Delta> = to_send.iter().filter_map(|(node, above)| self.table.delta(*node, *above, cx.now)).collect();
         let (base, count) = (base(wants, &all), all.len());
         let size = SYN_HEADER_SIZE + wants.iter().map(|want| digest_size(want, base)).sum::<usize>();
-        let (deltas, cut) = fit(all, base, self.config.packet.saturating_sub(size), &self.config, cx.rng);
+        let (deltas, cut) = fit(all, base, limit.saturating_sub(size), &self.config, cx.rng);
         let more = cut || deltas.len() < count;
         (deltas, more)
     }
 
-    pub(crate) fn on_ack(&mut self, cx: &mut Context<'_, Self>, from: Origin, ack: Ack) {
-        let is_copy_new = self.note_copy(from, &ack.wants);
+    /// Returns the nodes whose state satisfies `wants`, each with the version to send above.
+    pub(crate) fn requested(&self, wants: &[Digest]) -> Vec<(PeerId, u64)> {
         let mut to_send = Vec::new();
-        for want in &ack.wants {
+        for want in wants {
             let Some(entry) = self.table.get(want.node) else { continue };
             // If the node has started a new generation since, send all of it.
             let held = entry.endpoint.heart_beat.generation;
@@ -270,6 +296,12 @@ impl<S: Spread> State<S> {
                 to_send.push((want.node, if held == want.generation { want.version } else { 0 }));
             }
         }
+        to_send
+    }
+
+    pub(crate) fn on_ack(&mut self, cx: &mut Context<'_, Self>, from: Origin, ack: Ack) {
+        let is_copy_new = self.note_copy(from, &ack.wants);
+        let mut to_send = self.requested(&ack.wants);
         self.detect_legacy_peer(cx, from, &ack.deltas);
         let progress = self.apply_deltas(cx, from, &ack.deltas);
         self.batch_if_linked(cx, from.peer, &mut to_send);

@@ -21,6 +21,7 @@
 //!   there are no heartbeats. A six-byte checksum is piggybacked on every packet, which is the only cost while states are equal.
 //!   Nodes whose checksums differ locate the difference with range checksums, and exchange only those ranges.
 //! * **Changes** are also pushed to peers immediately, unless [`Config::spread`] is off.
+//! * **Without UDP**, the same exchange runs over a stream when the stack requests it ([`State::catch_up`]).
 //! * **Joins** would push every node's state to every node several times. Nodes that [advertise](State::advertise) their first
 //!   keys send them in batches along a spanning tree instead.
 //! * **Removing a node** leaves a tombstone that ranks above every version of its generation. No node has to forge a version
@@ -38,6 +39,7 @@
 //! `docs/papers/cassandra.md`, `phi.md` and `scuttlebutt.md` give the source of each rule and the deviations from it.
 
 mod apply;
+mod catch_up;
 mod command;
 mod config;
 mod copies;

@@ -2,7 +2,7 @@ use crate::delta::Delta;
 use crate::digest::Digest;
 use bruit_proto::PeerId;
 
-/// A message of [`State`](crate::State). All messages are sent as datagrams.
+/// A message of [`State`](crate::State). Messages are sent as datagrams, except by [`State::catch_up`](crate::State::catch_up).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
     /// A 48-bit checksum of the sender's digests, piggybacked on any packet that has room.

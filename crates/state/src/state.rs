@@ -1,3 +1,4 @@
+use crate::catch_up::Session;
 use crate::command::Repeats;
 use crate::config::Config;
 use crate::copies::Copies;
@@ -24,7 +25,8 @@ use crate::value::{Key, Value};
 use crate::versions::Versions;
 use bruit_kit::{Hlc, Schema};
 use bruit_proto::{
-    Change, Context, Duration, Origin, Outlet, PeerId, PersistError, Protocol, Receipt, Room, Sorted, Wire, mutant,
+    Change, Context, Duration, Origin, Outlet, PeerId, PersistError, Protocol, Receipt, Room, Sorted, StreamEvent, StreamId,
+    Wire, mutant,
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -76,6 +78,7 @@ pub struct State<S: Spread = Relay> {
     pub(crate) exchanges: Exchanges,
     pub(crate) repair: Repair,
     pub(crate) copies: Copies,
+    pub(crate) session: Option<Box<Session>>,
     pub(crate) rebuild: Option<Rebuild>,
     pub(crate) detection: Detection,
     pub(crate) phi_log: PhiLog,
@@ -116,6 +119,7 @@ impl<S: Spread> State<S> {
             exchanges: Exchanges::default(),
             repair: Repair::default(),
             copies: Copies::default(),
+            session: None,
             rebuild: None,
             detection: Detection::default(),
             phi_log: PhiLog::default(),
@@ -287,8 +291,8 @@ impl<S: Spread> Protocol for State<S> {
     }
 
     fn on_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: Message) {
-        if from.path.stream().is_some() {
-            cx.reject(from, "state speaks by datagram");
+        if let Some(stream) = from.path.stream() {
+            self.on_stream_message(cx, from, stream, message);
         } else if from.peer == Some(self.me) {
             cx.reject(from, "state of one who calls itself as I do");
         } else if !self.liveness().admits(from.peer, cx.peers) {
@@ -330,6 +334,10 @@ impl<S: Spread> Protocol for State<S> {
                 }
             }
         }
+    }
+
+    fn on_stream(&mut self, _: &mut Context<'_, Self>, stream: StreamId, event: StreamEvent) {
+        self.on_session_event(stream, event);
     }
 
     fn on_stored(&mut self, cx: &mut Context<'_, Self>, receipt: Receipt, outcome: Result<(), PersistError>) {

@@ -24,7 +24,7 @@ const AGED: u8 = 4;
 const VALUES: u8 = 8;
 
 /// The maximum number of digests or deltas in a message. A packet of 1,200 bytes holds 120 of the smallest.
-const MAX_LIST: u64 = 512;
+pub(crate) const MAX_LIST: u64 = 512;
 /// The mask for the six bytes of a checksum that are transmitted.
 pub(crate) const SUM_MASK: u64 = (1 << 48) - 1;
 

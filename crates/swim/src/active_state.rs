@@ -12,6 +12,7 @@ use crate::reachability::Reachability;
 use crate::record_check::RecordChecks;
 use crate::suspicion::Suspicions;
 use crate::sync::SyncSessions;
+use crate::tcp_fallback::TcpFallback;
 use bruit_kit::Lamport;
 
 /// State that is allocated on first write, so that idle nodes in a large simulation stay small.
@@ -29,6 +30,7 @@ pub(crate) struct ActiveState {
     pub(crate) pacing: Pacing,
     pub(crate) reachability: Reachability,
     pub(crate) record_checks: RecordChecks,
+    pub(crate) tcp_fallback: TcpFallback,
     pub(crate) counters: Counters,
     /// The Lamport clock that orders intents: leave, force-leave and prune.
     pub(crate) clock: Lamport,
@@ -48,6 +50,7 @@ bruit_kit::idle!(ActiveState {
     pacing: Pacing::FRESH,
     reachability: Reachability::FRESH,
     record_checks: RecordChecks::FRESH,
+    tcp_fallback: TcpFallback::FRESH,
     counters: Counters::FRESH,
     clock: Lamport::START,
 });

@@ -17,6 +17,7 @@
 //! | a refutation goes to | the accuser directly, and into gossip | gossip only |
 //! | updates are sent | at once to ring neighbours and random peers, then piggybacked | every 200 ms to 3 random peers |
 //! | anti-entropy | a digest on each ping and ack | a full exchange every 30 s x log2 n |
+//! | a probe is answered over TCP | a digest mismatch starts a delta sync; suspicions are sent over TCP too | has no further effect |
 //! | packet from a dead member | answered with its tombstone | no special handling |
 //! | left against dead at equal incarnation | left wins | the first to arrive wins |
 //! | accusation of a member that left | answered with its tombstone | no special handling |

@@ -31,6 +31,7 @@
 //! | `leave` | graceful and forced leave |
 //! | `maintenance` | periodic work: reconnecting, seeds, tombstone expiry, and recovery from long pauses |
 //! | `reachability` | detection of blocked UDP and of a wrong advertised address |
+//! | `tcp_fallback` | membership with peers that answer only over TCP |
 //! | `record_check` | confirmation that given members have the local record |
 //! | `partial_view`, `duplicate_name` | operation under partial membership |
 //! | `active_state` | state that an idle node does not allocate |
@@ -62,6 +63,7 @@ mod record_check;
 mod suspicion;
 mod suspicion_log;
 mod sync;
+mod tcp_fallback;
 mod updates;
 mod user_ping;
 mod wire;
@@ -76,6 +78,7 @@ pub use message::{MAX_ACCUSERS, MAX_DEPTH, MAX_FINGERPRINTS, Message, Update};
 pub use reachability::Unreachable;
 pub use suspicion::suspicion_timeout;
 pub use suspicion_log::{ProbeAction, ProbeStep, SuspicionEnd, SuspicionOutcome, SuspicionRecord};
+pub use tcp_fallback::TcpAnswer;
 pub use user_ping::MAX_PINGS;
 
 use bruit_kit::Lazy;
@@ -396,6 +399,7 @@ impl Protocol for Swim {
             Message::Ping { seq, digest } => self.on_ping(cx, from, seq, digest),
             Message::Ack { seq, digest } => self.on_ack(cx, from, seq, digest),
             Message::PingReq { seq, target } => self.on_ping_req(cx, from, seq, target),
+            Message::Nack { seq } if from.path.stream().is_some() => self.on_stream_nack(cx, from, seq),
             Message::Nack { seq } => self.on_nack(cx, from, seq),
             Message::Update(update) => self.on_update(cx, from, update),
             Message::Who => self.on_who(cx, from),

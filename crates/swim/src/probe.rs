@@ -163,6 +163,7 @@ impl Swim {
         cx.set(Timer::Probe, self.probe_period());
         self.maintain(cx);
         self.start_probe(cx, false);
+        self.ping_watched(cx);
     }
 
     fn start_probe(&mut self, cx: &mut Context<'_, Self>, is_catch_up: bool) {
@@ -265,7 +266,9 @@ impl Swim {
         step(&mut indirect.steps, cx.now, ProbeAction::Stream);
         let stream = cx.open(target, Class::Ask, deadline);
         cx.label(stream, "probe over TCP");
+        self.begin_tcp_probe(cx, stream, target);
         let digest = self.members.digest();
+        let Some(indirect) = self.probe.current.as_mut().and_then(|current| current.indirect.as_mut()) else { return };
         match cx.write(stream, Message::Ping { seq, digest }) {
             Ok(()) => indirect.stream = Some(stream),
             Err(_) => {
@@ -314,6 +317,7 @@ impl Swim {
         self.active.counters.probes_failed += 1;
         self.active.reachability.got_response = got_response;
         self.probe.unanswered += 1;
+        self.unwatch(target);
         let reason = match (helpers, nacks.len()) {
             (0, _) => "no answer",
             (_, 0) => "no answer, and none from the helpers",
@@ -354,6 +358,7 @@ impl Swim {
             self.observe(Reachability::on_datagram_ack);
             self.note_ack_after_pause(cx.now, seq);
             if let Some(peer) = from.peer {
+                self.unwatch(peer);
                 self.detect_merge(peer, seq);
                 self.on_late_ack(cx, peer, seq);
             }
@@ -381,8 +386,9 @@ impl Swim {
             self.health.lower();
             if is_prompt {
                 self.on_round_trip(cx, target, began);
-            } else if from.path.stream().is_some() {
+            } else if let Some(stream) = from.path.stream() {
                 self.active.reachability.on_tcp_ack(target);
+                self.on_tcp_answer(cx, target, stream, digest);
                 cx.report(target, "probe over UDP", "no answer, although the peer answers over TCP");
             }
             self.end_isolation(cx);

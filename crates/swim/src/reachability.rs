@@ -73,6 +73,11 @@ impl Reachability {
         self.tcp_only_peers.truncate(MAX_LISTED_PEERS);
     }
 
+    /// Returns whether a probe was answered over TCP since the last ack by datagram.
+    pub(crate) fn lacks_datagram_acks(&self) -> bool {
+        self.tcp_only > 0
+    }
+
     pub(crate) fn on_accusation(&mut self) {
         self.accusations = self.accusations.saturating_add(1);
     }

@@ -193,6 +193,7 @@ impl Swim {
                 if self.admit_last_call(cx.now) {
                     let seq = self.next_seq();
                     self.send_ping(cx, peer, seq);
+                    self.last_call_over_tcp(cx, peer);
                 }
             } else {
                 let incarnation = suspicion.incarnation;

@@ -48,7 +48,7 @@ fn blocked_udp_fails_the_blocked_agent_and_not_its_peers() {
     hosts.exec(1, "iptables -A INPUT -p udp -j DROP");
     until_health(&machine, "b", |health| fails_with(health, "reachable", "UDP") && health["ready"] == false);
     assert!(text(&machine.bruit(&["health", "--agent", "b"]).stdout).contains("allow UDP"));
-    until_health(&machine, "a", |health| health["ok"] == true && health["ready"] == true);
+    until_health(&machine, "a", |health| fails_with(health, "reachable", "probes of b ") && health["ready"] == true);
 
     hosts.exec(1, "iptables -F");
     until_health(&machine, "b", |health| health["ok"] == true && health["ready"] == true);

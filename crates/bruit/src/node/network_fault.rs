@@ -39,11 +39,12 @@ impl fmt::Display for NetworkFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let peers = self.peers.join(", ");
         let advertised = self.advertised.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+        let others = if self.is_local { "the other members" } else { &peers };
         match self.kind {
             NetworkFaultKind::UdpBlocked => write!(
                 f,
-                "probes of {peers} are answered over TCP but not over UDP, so events, state and writes do not get through; \
-                 allow UDP in both directions between {advertised} and the other members"
+                "probes of {peers} are answered over TCP but not over UDP, so updates are late and queries fail; \
+                 allow UDP in both directions between {advertised} and {others}"
             ),
             NetworkFaultKind::TcpBlocked => write!(
                 f,
@@ -84,7 +85,12 @@ impl Node {
                         node.tcp_blocked_peers(now).iter().copied().filter(|peer| swim.contains(*peer)).collect();
                     // One or two unreachable peers among many are more likely at fault than this node.
                     let is_local = peers.len() >= swim.len().clamp(2, 3) as usize;
-                    (!peers.is_empty()).then_some((NetworkFaultKind::TcpBlocked, is_local, peers))?
+                    if peers.is_empty() {
+                        let peers = swim.tcp_only_members();
+                        (!peers.is_empty()).then_some((NetworkFaultKind::UdpBlocked, false, peers))?
+                    } else {
+                        (NetworkFaultKind::TcpBlocked, is_local, peers)
+                    }
                 }
             };
             let peers = peers.into_iter().filter_map(|peer| node.name(peer)).map(str::to_owned).collect();

@@ -1,6 +1,7 @@
 //! Integration tests of `bruit-stacks`.
 
 mod beside;
+mod blocked_udp;
 mod carrier;
 mod core;
 mod custom_protocol;

@@ -130,10 +130,11 @@ fn member_without_endpoint_state_only_delays_a_joining_node() {
 }
 
 #[test]
-fn node_that_receives_no_datagrams_stays_unavailable() {
+fn node_that_receives_no_datagrams_is_unavailable_until_it_has_caught_up() {
     let mut cluster = Cluster::new(3).links(lossy(100)).services();
     cluster.set_initial_services(0, [web()]);
-    observe(&mut cluster, secs(60), 100, |cluster| assert_eq!(answer(cluster, 1), Answer::Unavailable));
+    observe(&mut cluster, secs(10), 10, |cluster| assert!([Answer::Unavailable, current([0])].contains(&answer(cluster, 1))));
+    assert_eq!(answer(&mut cluster, 1), current([0]));
 }
 
 #[test]

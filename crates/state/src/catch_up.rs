@@ -1,0 +1,171 @@
+//! The exchange over a stream, for a peer that datagrams do not reach.
+//!
+//! ```text
+//!   initiator                                         responder
+//!   Sums{checksum of all ids from a cursor on}   ->
+//!                                                <-   if equal: an empty ACK2, and close. Otherwise:
+//!                                                <-   SYN{the first digests from the cursor on}
+//!   ACK                                          ->
+//!                                                <-   ACK2
+//!   the next Sums, or an empty ACK2 and close    ->   close
+//! ```
+//!
+//! Each message has exactly one response, so a session buffers one message at a time, and the responder keeps no state.
+
+use crate::delta::Delta;
+use crate::digest::Digest;
+use crate::exchange::{Difference, MAX_ID, MIN_ID};
+use crate::message::{Ack, Ack2, Message, Sums, Syn};
+use crate::spread::Spread;
+use crate::state::State;
+use crate::table::checksum_of;
+use crate::wire::MAX_LIST;
+use bruit_proto::{Class, Context, Duration, Origin, PeerId, StreamEvent, StreamId};
+
+/// The maximum size of an ACK or ACK2: half of a stream's buffer.
+const MAX_MESSAGE_SIZE: usize = 32 * 1024;
+/// The maximum number of exchanges in a session, which carry up to 4 MiB each way. The next session transfers the rest.
+const MAX_EXCHANGES: u32 = 128;
+/// The idle timeout, which allows for one retransmitted SYN. A stalled session keeps the node from trying another peer.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The session that the local node has initiated.
+#[derive(Debug)]
+pub(crate) struct Session {
+    stream: StreamId,
+    /// The lowest id of the current exchange.
+    cursor: PeerId,
+    /// The highest id of the current exchange, once its SYN has arrived.
+    end: Option<PeerId>,
+    /// Whether the ACK of the current exchange left out some state.
+    has_more: bool,
+    /// The checksums of both sides at the last SYN, and whether they differed from those at the SYN before.
+    checksums: (u64, u64),
+    has_progressed: bool,
+    exchanges: u32,
+}
+
+impl<S: Spread> State<S> {
+    /// Reconciles the state of all nodes with `peer` over a stream, in both directions. Does nothing while an earlier call is in
+    /// progress. The caller must know that `peer` supports this: earlier releases reject the stream.
+    pub fn catch_up(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
+        if !self.is_running() || self.session.is_some() {
+            return;
+        }
+        let stream = cx.open(peer, Class::Bulk, IDLE_TIMEOUT);
+        cx.label(stream, "state sync");
+        self.session = Some(Box::new(Session {
+            stream,
+            cursor: MIN_ID,
+            end: None,
+            has_more: false,
+            checksums: (0, 0),
+            has_progressed: false,
+            exchanges: 0,
+        }));
+        write(cx, stream, self.checksum_message(MIN_ID));
+    }
+
+    pub(crate) fn on_session_event(&mut self, stream: StreamId, event: StreamEvent) {
+        self.session.take_if(|session| session.stream == stream && event != StreamEvent::Opened);
+    }
+
+    pub(crate) fn on_stream_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, stream: StreamId, message: Message) {
+        // The sender may be a member whose record is still on its way.
+        if !self.is_running() || !self.liveness().admits(from.peer, cx.peers) {
+            return finish(cx, stream);
+        }
+        let is_initiator = self.session.as_ref().is_some_and(|session| session.stream == stream);
+        match (message, is_initiator) {
+            (Message::Sums(sums), false) => self.send_digests(cx, stream, sums),
+            (Message::Syn(syn), true) => self.answer_digests(cx, from, stream, &syn),
+            (Message::Ack(ack), false) => {
+                let to_send = self.requested(&ack.wants);
+                self.apply_streamed(cx, from, &ack.deltas);
+                let (deltas, more) = self.deltas_within(cx, &[], &to_send, MAX_MESSAGE_SIZE);
+                self.counters.ack2s += 1;
+                write(cx, stream, Message::Ack2(Ack2 { deltas, more }));
+            }
+            (Message::Ack2(ack2), true) => {
+                self.apply_streamed(cx, from, &ack2.deltas);
+                match self.session.as_mut().and_then(|session| session.advance(ack2.more)) {
+                    Some(cursor) => write(cx, stream, self.checksum_message(cursor)),
+                    None => finish(cx, stream),
+                }
+            }
+            (Message::Ack2(_), false) => cx.close(stream),
+            _ => {
+                cx.reject(from, "state speaks by datagram");
+                cx.close(stream);
+            }
+        }
+    }
+
+    fn digests_from(&self, from: PeerId) -> impl Iterator<Item = Digest> {
+        self.table.known(from, MAX_ID).map(|(node, entry)| entry.endpoint.digest(node))
+    }
+
+    fn checksum_message(&self, from: PeerId) -> Message {
+        Message::Sums(Sums { from, parts: vec![(MAX_ID, (checksum_of(self.digests_from(from)) >> 32) as u32)] })
+    }
+
+    fn send_digests(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, sums: Sums) {
+        let from = sums.from;
+        if self.checksum_message(from) == Message::Sums(sums) {
+            return finish(cx, stream);
+        }
+        let digests: Vec<Digest> = self.digests_from(from).take(MAX_LIST as usize).collect();
+        let to = digests.get(MAX_LIST as usize - 1).map_or(MAX_ID, |last| last.node);
+        self.counters.syns += 1;
+        write(cx, stream, Message::Syn(Syn { from, to, digests }));
+    }
+
+    fn answer_digests(&mut self, cx: &mut Context<'_, Self>, from: Origin, stream: StreamId, syn: &Syn) {
+        self.note_copy_in_syn(from, syn);
+        let Difference { wants, mut to_send, .. } = self.compare_digests(cx, syn, false);
+        let is_truncated = to_send.len() > MAX_LIST as usize;
+        to_send.truncate(MAX_LIST as usize);
+        let (deltas, more) = self.deltas_within(cx, &wants, &to_send, MAX_MESSAGE_SIZE);
+        let checksums = (self.table.checksum(), checksum_of(syn.digests.iter().copied()));
+        if let Some(session) = &mut self.session {
+            session.end = Some(syn.to);
+            session.has_more = more || is_truncated;
+            session.has_progressed = std::mem::replace(&mut session.checksums, checksums) != checksums;
+        }
+        self.counters.acks += 1;
+        write(cx, stream, Message::Ack(Ack { wants, deltas, more, shadow: false }));
+    }
+
+    fn apply_streamed(&mut self, cx: &mut Context<'_, Self>, from: Origin, deltas: &[Delta]) {
+        for delta in deltas {
+            // The peer's own changes may have no other way to the cluster. The next exchange fills any gap.
+            let push = from.peer == Some(delta.node);
+            self.apply_delta(cx, from, delta, push, &mut Vec::new());
+        }
+    }
+}
+
+impl Session {
+    /// Ends an exchange, whose ACK2 left out some state if `more` is set. Returns the cursor of the next one, if there is one.
+    fn advance(&mut self, more: bool) -> Option<PeerId> {
+        let end = self.end.take()?;
+        self.exchanges += 1;
+        // Without progress, one side refuses what the other sends.
+        if !((more || self.has_more) && self.has_progressed) {
+            self.cursor = PeerId(end.0 + 1);
+        }
+        (self.cursor <= MAX_ID && self.exchanges < MAX_EXCHANGES).then_some(self.cursor)
+    }
+}
+
+/// Writes a message. It fails to fit only if the peer has not read the previous one, which ends the session.
+fn write<S: Spread>(cx: &mut Context<'_, State<S>>, stream: StreamId, message: Message) {
+    if cx.write(stream, message).is_err() {
+        cx.close(stream);
+    }
+}
+
+fn finish<S: Spread>(cx: &mut Context<'_, State<S>>, stream: StreamId) {
+    write(cx, stream, Message::Ack2(Ack2::default()));
+    cx.close(stream);
+}

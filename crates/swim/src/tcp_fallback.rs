@@ -1,0 +1,149 @@
+//! Keeps membership working with a peer that answers probes only over TCP, and identifies such peers.
+//!
+//! * A probe over TCP carries the suspicion of its target, and a digest mismatch in its ack starts a delta sync.
+//! * The stack is told of the peer, so that its other protocols can catch up too ([`Swim::take_tcp_answer`]).
+//! * The peer is pinged by datagram in every period until it answers, which distinguishes a firewall from packet loss.
+
+use crate::sync::IDLE_TIMEOUT;
+use crate::{Message, Status, Swim};
+use bruit_proto::{Class, Context, Origin, PeerId, Peers, StreamId, mutant};
+
+/// The sequence numbers of the nacks with which a probe over TCP asks whether its target exchanges endpoint state over streams,
+/// and with which the target confirms that. Earlier releases ignore both.
+const STATE_STREAMS_QUERY: u32 = u32::MAX;
+const STATE_STREAMS_REPLY: u32 = u32::MAX - 1;
+/// The maximum number of peers that are pinged in every period.
+const MAX_WATCHED: usize = 3;
+/// The consecutive unanswered pings that establish a fault. With 30 % packet loss, 20 have a chance of about 1e-6.
+const MIN_UNANSWERED: u32 = 20;
+/// The direct pings that a probe has sent by the time that it is answered over TCP.
+const PINGS_PER_PROBE: u32 = 2;
+
+/// A probe that was answered over TCP, and not by datagram before that.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TcpAnswer {
+    /// The target of the probe.
+    pub peer: PeerId,
+    /// Whether both nodes have called [`Swim::enable_state_streams`].
+    pub has_state_streams: bool,
+}
+
+pub(crate) struct TcpFallback {
+    has_state_streams: bool,
+    /// The stream on which the target of a probe has last confirmed that it has them too.
+    confirmed_on: Option<StreamId>,
+    answer: Option<TcpAnswer>,
+    /// The peers that have answered a probe over TCP, each with the number of datagram pings that it has not answered since.
+    watched: Vec<(PeerId, u32)>,
+}
+
+bruit_kit::idle!(TcpFallback { has_state_streams: false, confirmed_on: None, answer: None, watched: Vec::new() });
+
+impl Swim {
+    /// Declares that the stack exchanges endpoint state over streams, which probes over TCP then negotiate.
+    pub fn enable_state_streams(&mut self) {
+        self.active.tcp_fallback.has_state_streams = true;
+    }
+
+    /// Takes the last probe that was answered over TCP, unless it has been taken.
+    pub fn take_tcp_answer(&mut self) -> Option<TcpAnswer> {
+        self.active.get_mut()?.tcp_fallback.answer.take()
+    }
+
+    /// Returns up to three members that answer probes over TCP, but have answered none of many pings by datagram.
+    pub fn tcp_only_members(&self) -> Vec<PeerId> {
+        // While probes fail, this node may be cut off altogether.
+        let is_established = |(peer, unanswered): &&(PeerId, u32)| {
+            *unanswered >= MIN_UNANSWERED && self.probe.unanswered == 0 && self.members.status(*peer) == Some(Status::Alive)
+        };
+        self.active.tcp_fallback.watched.iter().filter(is_established).map(|(peer, _)| *peer).collect()
+    }
+
+    fn catches_up_over_tcp(&self) -> bool {
+        self.native() && !mutant("no catch-up over TCP")
+    }
+
+    /// Writes what precedes the ping of a probe over TCP. The target closes the stream when it answers the ping.
+    pub(crate) fn begin_tcp_probe(&self, cx: &mut Context<'_, Self>, stream: StreamId, target: PeerId) {
+        if !self.catches_up_over_tcp() {
+            return;
+        }
+        if let Some(accusation) = self.active.suspicions.as_update(target).filter(|_| self.config.buddy) {
+            _ = cx.write(stream, Message::Update(accusation));
+        }
+        if self.active.tcp_fallback.has_state_streams {
+            _ = cx.write(stream, Message::Nack { seq: STATE_STREAMS_QUERY });
+        }
+    }
+
+    pub(crate) fn on_stream_nack(&mut self, cx: &mut Context<'_, Self>, from: Origin, seq: u32) {
+        match seq {
+            _ if !self.active.tcp_fallback.has_state_streams => {}
+            STATE_STREAMS_QUERY => cx.reply(from.path, Message::Nack { seq: STATE_STREAMS_REPLY }),
+            STATE_STREAMS_REPLY => self.active.tcp_fallback.confirmed_on = from.path.stream(),
+            _ => {}
+        }
+    }
+
+    /// Handles the ack with which `peer` has answered a probe on `stream`.
+    pub(crate) fn on_tcp_answer(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, stream: StreamId, digest: u32) {
+        if !self.native() {
+            return;
+        }
+        let watched = &mut self.active.tcp_fallback.watched;
+        match watched.iter().position(|(other, _)| *other == peer) {
+            Some(i) => watched[i].1 = watched[i].1.saturating_add(PINGS_PER_PROBE),
+            None if watched.len() < MAX_WATCHED => watched.push((peer, PINGS_PER_PROBE)),
+            None => {}
+        }
+        if !self.catches_up_over_tcp() {
+            return;
+        }
+        let has_state_streams = self.active.tcp_fallback.confirmed_on == Some(stream);
+        self.active.tcp_fallback.answer = Some(TcpAnswer { peer, has_state_streams });
+        if digest == self.advertised_digest() {
+            self.on_equal_view(peer);
+        } else {
+            self.start_delta(cx, peer);
+        }
+    }
+
+    /// Stops watching a peer that has answered by datagram, or not even over TCP.
+    pub(crate) fn unwatch(&mut self, peer: PeerId) {
+        if let Some(active) = self.active.get_mut() {
+            active.tcp_fallback.watched.retain(|(other, _)| *other != peer);
+        }
+    }
+
+    /// Pings the watched peers by datagram. Called once per period.
+    pub(crate) fn ping_watched(&mut self, cx: &mut Context<'_, Self>) {
+        if self.active.tcp_fallback.watched.is_empty() {
+            return;
+        }
+        let mut watched = std::mem::take(&mut self.active.tcp_fallback.watched);
+        watched.retain(|(peer, _)| self.contains(*peer));
+        // A second ping to the target of the probe would share its packet.
+        let probed = self.probe.target();
+        for (peer, unanswered) in watched.iter_mut().filter(|(peer, _)| Some(*peer) != probed) {
+            *unanswered = unanswered.saturating_add(1);
+            let seq = self.next_seq();
+            self.send_ping(cx, *peer, seq);
+        }
+        self.active.tcp_fallback.watched = watched;
+    }
+
+    /// Sends a suspect its suspicion over TCP, if datagrams are unlikely to reach it or to bring its refutation back.
+    pub(crate) fn last_call_over_tcp(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
+        let is_watched = self.active.tcp_fallback.watched.iter().any(|(other, _)| *other == peer);
+        if !self.catches_up_over_tcp() || !(is_watched || self.active.reachability.lacks_datagram_acks()) {
+            return;
+        }
+        let Some(accusation) = self.active.suspicions.as_update(peer) else { return };
+        let stream = cx.open(peer, Class::Ask, self.paced(IDLE_TIMEOUT));
+        cx.label(stream, "probe over TCP");
+        _ = cx.write(stream, Message::Update(accusation));
+        _ = cx.write(stream, Message::Ping { seq: self.next_seq(), digest: self.members.digest() });
+        cx.close(stream);
+    }
+}
