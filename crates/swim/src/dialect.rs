@@ -7,6 +7,7 @@
 //! | effect of a helper's nack | confirms the suspicion | only spares the prober's local health |
 //! | nack is sent after | 80 % of the probe timeout | the full timeout |
 //! | member reported dead in a sync | suspected, with the reporter as accuser | suspected, with the local node as accuser |
+//! | member reported dead in gossip | suspected, unless it has already failed to refute a local suspicion | dead |
 //! | direct ping timeout | 300 ms | 500 ms |
 //! | probe order | shared by all nodes | independent on each node |
 //! | direct ping after its timeout | repeated twice, alongside the indirect pings | not repeated |

@@ -27,6 +27,7 @@
 //! | `members`, `member` | the member table, and the precedence of statuses |
 //! | `updates`, `broadcast_queue` | applying and disseminating membership updates |
 //! | `probe`, `suspicion`, `port_watch`, `suspicion_log` | failure detection, and the evidence behind each suspicion |
+//! | `verdict` | checking the deaths that other members declare |
 //! | `sync`, `join`, `admission` | stream sessions: delta sync and both sides of a join |
 //! | `leave` | graceful and forced leave |
 //! | `maintenance` | periodic work: reconnecting, seeds, tombstone expiry, and recovery from long pauses |
@@ -66,6 +67,7 @@ mod sync;
 mod tcp_fallback;
 mod updates;
 mod user_ping;
+mod verdict;
 mod wire;
 
 pub use config::{Config, Dialect, Order, Profile};

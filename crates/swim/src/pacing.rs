@@ -27,6 +27,8 @@ const SAMPLE_LIFETIME: u32 = 60;
 /// The maximum number of last calls per period. Every node pings every suspect, so without a limit a partition would cause
 /// n^2 pings at once.
 const MAX_LAST_CALLS: u32 = 8;
+/// The maximum number of pings per period that check other members' verdicts. They are needed only when a partition heals.
+const MAX_VERDICT_CHECKS: u32 = 32;
 
 /// The round-trip estimate and the limits that follow from it.
 pub(crate) struct Pacing {
@@ -41,6 +43,8 @@ pub(crate) struct Pacing {
     far: (Duration, Time),
     /// When the current window of last calls ends, and how many were made in it.
     last_calls: (Time, u32),
+    /// The same for the pings that check verdicts.
+    verdict_checks: (Time, u32),
     /// No delta sync begins before this time.
     next_delta: Time,
 }
@@ -52,6 +56,7 @@ bruit_kit::idle!(Pacing {
     slowdown: UNIT,
     far: (Duration::ZERO, Time::ZERO),
     last_calls: (Time::ZERO, 0),
+    verdict_checks: (Time::ZERO, 0),
     next_delta: Time::ZERO,
 });
 
@@ -198,12 +203,13 @@ impl Swim {
     /// Counts a last call and returns whether it is within the limit for the current period.
     pub(crate) fn admit_last_call(&mut self, now: Time) -> bool {
         let window = self.paced(self.config.probe_every);
-        let (until, calls) = &mut self.active.pacing.last_calls;
-        if now >= *until {
-            (*until, *calls) = (now + window, 0);
-        }
-        *calls += 1;
-        *calls <= MAX_LAST_CALLS
+        count_in_window(&mut self.active.pacing.last_calls, now, window) <= MAX_LAST_CALLS
+    }
+
+    /// Counts a ping that checks a verdict, and returns whether it is within the limit for the current period.
+    pub(crate) fn admit_verdict_check(&mut self, now: Time) -> bool {
+        let window = self.paced(self.config.probe_every);
+        count_in_window(&mut self.active.pacing.verdict_checks, now, window) <= MAX_VERDICT_CHECKS
     }
 
     /// Returns whether a delta sync may begin now. Always `true` on a healthy network.
@@ -218,6 +224,15 @@ impl Swim {
         }
         is_due
     }
+}
+
+/// Counts an occurrence, in a new window if the last one has ended, and returns the count.
+fn count_in_window((until, count): &mut (Time, u32), now: Time, window: Duration) -> u32 {
+    if now >= *until {
+        (*until, *count) = (now + window, 0);
+    }
+    *count += 1;
+    *count
 }
 
 /// Moves an estimate towards a sample: quickly upwards, so that it covers the farthest peers, but by at most half of its value.

@@ -175,7 +175,7 @@ impl Swim {
             self.cancel_confirmation();
         } else if is_repeated {
             self.cancel_confirmation();
-            self.declare_dead(cx, peer, incarnation);
+            self.declare_dead(cx, peer, incarnation, true);
         } else if let State::Refused(confirmation) = &mut self.active.port_watch.state {
             confirmation.is_repeated = true;
             self.ping_on_all_paths(cx);

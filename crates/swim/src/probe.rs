@@ -186,6 +186,7 @@ impl Swim {
         cx.send(target, Message::Ping { seq, digest: self.advertised_digest() });
         if let Some(accusation) = self.active.suspicions.as_update(target).filter(|_| self.config.buddy) {
             cx.send(target, Message::Update(accusation));
+            self.active.suspicions.note_ping(target, cx.now);
         }
     }
 

@@ -1,6 +1,7 @@
 use crate::member::{Status, is_far_ahead, supersedes};
 use crate::message::MAX_ACCUSERS;
 use crate::suspicion_log::SuspicionLog;
+use crate::verdict::PendingVerdict;
 use crate::{Config, Event, Swim, Timer, Update, earlier};
 use bruit_proto::{Change, Context, Duration, Origin, PeerId, Time, mutant};
 use std::collections::BTreeMap;
@@ -13,11 +14,14 @@ pub(crate) struct Suspicions {
 
 bruit_kit::idle!(Suspicions { by_peer: BTreeMap::new(), log: SuspicionLog::NONE });
 
-struct Suspicion {
-    incarnation: u64,
+pub(crate) struct Suspicion {
+    pub(crate) incarnation: u64,
     /// The initiator, followed by each distinct confirming member.
     accusers: Vec<PeerId>,
-    since: Time,
+    pub(crate) since: Time,
+    /// When the local node first sent the suspect a ping with this suspicion.
+    pub(crate) pinged: Option<Time>,
+    verdict: Option<PendingVerdict>,
     /// The number of last calls made so far.
     last_calls: u32,
 }
@@ -31,6 +35,24 @@ const MAX_EXPIRED_PER_TURN: usize = 1_000;
 impl Suspicions {
     pub(crate) fn count(&self) -> usize {
         self.by_peer.len()
+    }
+
+    pub(crate) fn get(&self, peer: PeerId) -> Option<&Suspicion> {
+        self.by_peer.get(&peer)
+    }
+
+    pub(crate) fn note_ping(&mut self, peer: PeerId, now: Time) {
+        if let Some(suspicion) = self.by_peer.get_mut(&peer) {
+            suspicion.pinged.get_or_insert(now);
+        }
+    }
+
+    /// Makes the suspicion of `peer` end with `verdict` at the latest. The first last call has been made or refused.
+    pub(crate) fn shorten(&mut self, peer: PeerId, verdict: PendingVerdict) {
+        if let Some(suspicion) = self.by_peer.get_mut(&peer) {
+            suspicion.verdict.get_or_insert(verdict);
+            suspicion.last_calls = suspicion.last_calls.max(1);
+        }
     }
 
     pub(crate) fn accusers(&self, peer: PeerId) -> &[PeerId] {
@@ -52,7 +74,13 @@ impl Suspicions {
 
     /// Extends every suspicion by `lost`, the length of a local pause.
     pub(crate) fn shift(&mut self, lost: Duration) {
-        self.by_peer.values_mut().for_each(|s| s.since = s.since + lost);
+        for suspicion in self.by_peer.values_mut() {
+            suspicion.since = suspicion.since + lost;
+            suspicion.pinged = suspicion.pinged.map(|at| at + lost);
+            if let Some(verdict) = &mut suspicion.verdict {
+                verdict.at = verdict.at + lost;
+            }
+        }
     }
 
     /// Maps the elapsed time of each suspicion through `elapsed`.
@@ -123,10 +151,9 @@ impl Swim {
                 cx.set_peer_record(peer, Some(&record));
                 cx.notify(Event::Peer { peer, change: Change::Up });
             }
-            self.active
-                .suspicions
-                .by_peer
-                .insert(peer, Suspicion { incarnation, accusers: vec![], since: cx.now, last_calls: 0 });
+            let suspicion =
+                Suspicion { incarnation, accusers: vec![], since: cx.now, pinged: None, verdict: None, last_calls: 0 };
+            self.active.suspicions.by_peer.insert(peer, suspicion);
             self.active.suspicions.log.open(peer, incarnation, cx.now, from, self.health.score());
             self.active.counters.suspicions += 1;
             cx.notify(Event::Suspected { peer, by: accusers[0] });
@@ -158,7 +185,8 @@ impl Swim {
 
     fn ends_at(&self, suspicion: &Suspicion) -> Time {
         let confirmations = suspicion.accusers.len().saturating_sub(1) as u32;
-        suspicion.since + self.paced(suspicion_timeout(&self.config, self.members.count(), confirmations))
+        let end = suspicion.since + self.paced(suspicion_timeout(&self.config, self.members.count(), confirmations));
+        suspicion.verdict.map_or(end, |verdict| end.min(verdict.at))
     }
 
     /// Returns the time of the suspicion's next last call, or else of its expiry.
@@ -191,20 +219,29 @@ impl Swim {
             if self.has_last_call() && suspicion.last_calls < LAST_CALLS && self.ends_at(suspicion) > cx.now {
                 self.active.suspicions.by_peer.get_mut(&peer).expect("a due suspicion exists").last_calls += 1;
                 if self.admit_last_call(cx.now) {
-                    let seq = self.next_seq();
-                    self.send_ping(cx, peer, seq);
-                    self.last_call_over_tcp(cx, peer);
+                    self.last_call(cx, peer);
                 }
             } else {
-                let incarnation = suspicion.incarnation;
+                let Suspicion { incarnation, verdict, .. } = *suspicion;
+                let has_witness = suspicion.accusers.iter().any(|by| *by != self.id());
                 self.active.suspicions.by_peer.remove(&peer);
-                self.declare_dead(cx, peer, incarnation);
+                match verdict {
+                    Some(verdict) => self.accept_verdict(cx, peer, incarnation, verdict),
+                    None => self.declare_dead(cx, peer, incarnation, has_witness),
+                }
             }
         }
         self.schedule_suspicion_timer(cx);
     }
 
-    pub(crate) fn declare_dead(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, incarnation: u64) {
+    pub(crate) fn last_call(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
+        let seq = self.next_seq();
+        self.send_ping(cx, peer, seq);
+        self.last_call_over_tcp(cx, peer);
+    }
+
+    /// Declares a member dead. `has_witness` is whether another member has failed to reach it too.
+    pub(crate) fn declare_dead(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, incarnation: u64, has_witness: bool) {
         let incarnation = if mutant("suspicion fires although refuted") {
             self.members.get(peer).map_or(incarnation, |m| m.incarnation)
         } else {
@@ -215,7 +252,13 @@ impl Swim {
         self.mark_gone(cx, peer, incarnation, Status::Dead, None);
         self.note_recent_change(peer);
         let by = self.id();
-        self.broadcast(cx, Update::Dead { peer, incarnation, by }, None);
+        // Without a witness this node may be the one that is cut off, and earlier releases accept every verdict.
+        let update = if has_witness || !self.checks_verdicts() {
+            Update::Dead { peer, incarnation, by }
+        } else {
+            Update::Suspect { peer, incarnation, accusers: vec![by] }
+        };
+        self.broadcast(cx, update, None);
     }
 }
 

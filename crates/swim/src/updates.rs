@@ -143,6 +143,9 @@ impl Swim {
             return;
         }
         if supersedes((incarnation, Status::Dead), (held.incarnation, held.status)) {
+            if held.is_live() && self.checks_verdicts() {
+                return self.on_verdict(cx, from, peer, incarnation, by);
+            }
             self.mark_gone(cx, peer, incarnation, Status::Dead, from.peer);
             self.on_update_applied(cx, from, Update::Dead { peer, incarnation, by });
         } else if (incarnation, Status::Dead) == (held.incarnation, held.status) {

@@ -313,6 +313,8 @@ fn maximum_incarnation_does_not_overflow() {
     let last = u64::MAX;
     let mut deliver = |update| {
         c.h.turn(1, |s, cx| s.on_message(cx, origin, Message::Update(update)));
+        // A verdict takes effect once the member has failed to refute it.
+        c.h.run(bruit_proto::Duration::from_millis(310));
         c.h.site(1).member(peer).unwrap().status
     };
     deliver(Update::Alive { incarnation: last, record: record.clone() });

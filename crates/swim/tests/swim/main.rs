@@ -3,6 +3,7 @@
 mod cluster;
 mod common;
 mod conformance;
+mod healing;
 mod isolation;
 mod join;
 mod papers;

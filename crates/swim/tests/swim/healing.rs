@@ -1,0 +1,76 @@
+//! When a partition heals, the verdicts of one side do not become deaths on the other.
+
+use crate::common::secs;
+use crate::simulated::{detection_time, idle};
+use bruit_proto::{Change, Duration, Peers, plant};
+use bruit_sim::{Links, id};
+use bruit_swim::Event;
+
+const MUTANT: &str = "verdict of a cut-off node spreads as a death";
+
+/// Cuts off the first `side` nodes, and heals the partition `delay` after the first death that they declare. Returns how often a
+/// node has listed a member of its own side as dead.
+fn false_deaths(n: u32, side: u32, seed: u64, delay: Duration) -> usize {
+    let mut world = idle(n, seed, Links::default());
+    world.partition(&(0..side).collect::<Vec<_>>());
+    world.run_until(secs(60), |world| (0..side).any(|i| world.protocol(i).len() < n - 1)).expect("a death is declared");
+    world.run(delay);
+    world.heal();
+    world.run(secs(10));
+    world.run_until(secs(60), |world| (0..n).all(|i| world.protocol(i).len() == n - 1)).expect("the partition heals");
+    let is_same_side = |node, peer| (0..side).any(|i| id(i) == peer) == (node < side);
+    let events = world.take_events().into_iter();
+    events.filter(|e| matches!(e.event, Event::Peer { peer, change: Change::Down } if is_same_side(e.node, peer))).count()
+}
+
+/// Returns the seeds with a false death. The delays range from zero to eight seconds, and most are short.
+fn failing_seeds(n: u32, side: u32, seeds: u64) -> Vec<u64> {
+    let delay = |seed: u64| Duration::from_millis((seed % 20).pow(3) + seed / 20);
+    (0..seeds).filter(|seed| false_deaths(n, side, *seed, delay(*seed)) > 0).collect()
+}
+
+#[test]
+fn node_that_was_cut_off_kills_no_member() {
+    for (n, seeds) in [(3, 200), (4, 200), (8, 100), (32, 40)] {
+        assert_eq!(failing_seeds(n, 1, seeds), [], "{n} nodes");
+    }
+}
+
+#[test]
+fn no_side_of_a_partition_kills_a_member_of_the_other() {
+    for (n, side, seeds) in [(4, 2, 200), (5, 2, 200), (10, 5, 100), (24, 4, 60), (32, 16, 40), (64, 32, 20)] {
+        assert_eq!(failing_seeds(n, side, seeds), [], "{side} of {n} nodes");
+    }
+}
+
+#[test]
+fn unchecked_verdicts_are_detected() {
+    plant(MUTANT);
+    assert!(!failing_seeds(4, 1, 20).is_empty() && !failing_seeds(10, 5, 20).is_empty());
+}
+
+/// Returns the mean time until all nodes know that `victims` hosts have failed.
+fn mean_detection_time(n: u32, victims: u32, loss_ppm: u32, is_unplugged: bool) -> Duration {
+    let times = (0..20).map(|seed| {
+        let mut world = idle(n, seed, Links::default());
+        world.set_links(Links { loss_ppm, ..Links::default() });
+        for i in 0..victims {
+            if is_unplugged { world.unplug(i) } else { world.kill(i) }
+        }
+        (0..victims).map(|i| detection_time(&mut world, i)).sum::<Duration>()
+    });
+    times.sum::<Duration>() / 20
+}
+
+#[test]
+fn checking_verdicts_does_not_delay_crash_detection() {
+    for (n, victims, loss_ppm) in [(3, 1, 0), (8, 1, 0), (32, 1, 0), (32, 1, 50_000), (48, 24, 0)] {
+        for is_unplugged in [false, true] {
+            plant(MUTANT);
+            let unchecked = mean_detection_time(n, victims, loss_ppm, is_unplugged);
+            plant("");
+            let checked = mean_detection_time(n, victims, loss_ppm, is_unplugged);
+            assert!(checked <= unchecked * 102 / 100, "{victims} of {n} nodes: {checked:?} against {unchecked:?}");
+        }
+    }
+}
