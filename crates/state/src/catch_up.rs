@@ -169,3 +169,47 @@ fn finish<S: Spread>(cx: &mut Context<'_, State<S>>, stream: StreamId) {
     write(cx, stream, Message::Ack2(Ack2::default()));
     cx.close(stream);
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::wiki::{insert_endpoint, node, turn};
+    use bruit_proto::{Path, Protocol, Reader, Wire};
+
+    /// Runs a session from node 1 to node 2, and returns the number of messages.
+    fn run_session(mut nodes: [&mut State; 2]) -> usize {
+        let mut sent = turn(nodes[0], |state, cx| state.catch_up(cx, PeerId(2)));
+        let mut count = 0;
+        while let Some(message) = sent.pop() {
+            let mut bytes = Vec::new();
+            message.encode(&mut bytes);
+            assert!(bytes.len() <= MAX_MESSAGE_SIZE);
+            let message = Message::decode(&mut Reader::new(&bytes)).expect("the message is valid");
+            let from = Origin { peer: Some(nodes[0].me), path: Path::new(0, Some(StreamId::default())) };
+            // The initiator's answer to the last message is not delivered, because the responder has closed.
+            let is_last = count > 0 && count % 4 != 3 && message == Message::Ack2(Ack2::default());
+            sent = turn(nodes[1], |state, cx| state.on_message(cx, from, message));
+            nodes.reverse();
+            count += 1;
+            if is_last {
+                break;
+            }
+        }
+        count
+    }
+
+    /// Each side has more nodes than one SYN can list, and lacks more than one ACK can carry.
+    #[test]
+    fn one_session_reconciles_large_tables() {
+        let mut first = node(1, &[(1, 1_900_000_000, 5)]);
+        let mut second = node(2, &[(2, 1_900_000_000, 5)]);
+        for id in 3..3_000 {
+            let holder = if id < 1_500 && id % 3 != 0 { &mut first } else { &mut second };
+            insert_endpoint(&mut holder.table, PeerId(id), 1_900_000_000, id);
+        }
+        run_session([&mut first, &mut second]);
+        assert_eq!((first.nodes().count(), first.checksum()), (2_999, second.checksum()));
+        first.session = None;
+        assert_eq!(run_session([&mut first, &mut second]), 2, "equal tables cost one checksum");
+    }
+}

@@ -90,7 +90,8 @@ impl Sink<State> for Recorder {
         StreamId::default()
     }
     fn write(&mut self, _: StreamId, message: Message) -> Result<(), Message> {
-        Err(message)
+        self.messages.push(message);
+        Ok(())
     }
     fn wake(&mut self, _: StreamId) {}
     fn close(&mut self, _: StreamId) {}

@@ -127,7 +127,11 @@ async fn conflicting_writes_converge_after_a_partition() {
 async fn a_flipped_bit_is_counted_and_changes_nothing() {
     let proxy = tokio::net::UdpSocket::bind("127.0.0.1:0").await.expect("a socket");
     let at = proxy.local_addr().expect("an address");
-    let node = |name: &str| Node::bind("127.0.0.1:0").name(name).profile(Profile::Local).state(StateConfig::default());
+    // After a failed probe, the value would arrive over TCP.
+    let mut config = CoreConfig::of(Profile::Local);
+    std::sync::Arc::make_mut(&mut config.swim).probe_timeout = 2 * TIMEOUT;
+    std::sync::Arc::make_mut(&mut config.swim).probe_every = 4 * TIMEOUT;
+    let node = |name: &str| Node::bind("127.0.0.1:0").name(name).config(config.clone()).state(StateConfig::default());
     let a = node("a").start().await.expect("the node starts");
     let b = node("b").advertise(at).start().await.expect("the node starts");
     let to = b.local_addr();
