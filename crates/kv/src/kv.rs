@@ -5,6 +5,7 @@ mod catch_up;
 mod contacts;
 mod discovery;
 mod expiry;
+mod fallback;
 mod handover;
 mod read;
 mod replicate;
@@ -35,6 +36,7 @@ use crate::replicas::{Accept, Outlook, Replicas};
 use crate::saver::Saver;
 use crate::sync::{Degradation, Input, SyncMachine, SyncState};
 use crate::table::Table;
+use crate::tunnels::{TUNNEL_PATH, TunnelSink, Tunnels};
 use bruit_antientropy::{self as antientropy, AntiEntropy};
 use bruit_kit::Invalid;
 use bruit_proto::{
@@ -98,6 +100,7 @@ pub struct Kv {
 
     discovery: Discovery,
     contacts: Contacts,
+    tunnels: Tunnels,
     replicas: Replicas,
 
     sync: SyncMachine,
@@ -157,6 +160,7 @@ impl Kv {
             sync: SyncMachine::new(state),
             discovery: Discovery::new(origin),
             contacts: Contacts::default(),
+            tunnels: Tunnels::default(),
             transfer: Transfer::default(),
             catch_up: CatchUp::default(),
             comparisons: Comparisons::default(),
@@ -231,7 +235,11 @@ impl Kv {
     ) -> R {
         let peers = Sorted(if with_presumed { self.replicas.all(self.id()) } else { self.replicas.active() });
         let mut rng = cx.rng.clone();
-        let result = cx.with_part::<InRepair, _>(&mut self.wiring, &mut rng, &peers, |cx| f(&mut self.repair, cx));
+        let (now, wall) = (cx.now, cx.wall);
+        let mut sink = TunnelSink { cx, tunnels: &self.tunnels, sender: self.repair.ledger().sender() };
+        let mut unused_rng = rng.clone();
+        let mut diverted = Context::new(now, wall, &mut unused_rng, &peers, &mut sink);
+        let result = diverted.with_part::<InRepair, _>(&mut self.wiring, &mut rng, &peers, |cx| f(&mut self.repair, cx));
         *cx.rng = rng;
         result
     }
@@ -272,7 +280,17 @@ impl Kv {
         let replica = peer.filter(|peer| self.replicas.is_active(*peer));
         let unknown = peer.filter(|peer| self.replicas.role(*peer).is_none() && cx.peers.supports(*peer, REVISION));
         match (message, peer, replica) {
-            (Message::Meet(theirs, is_request), Some(peer), _) => self.on_handshake(cx, peer, &theirs, is_request),
+            (Message::Meet(theirs, is_request), Some(peer), _) => {
+                // The answer takes the way of the request, so that an answer by datagram proves both directions.
+                match self.on_handshake(cx, peer, &theirs, is_request) {
+                    Some(answer) if from.path == TUNNEL_PATH => self.tunnels.send(cx, peer, answer),
+                    Some(answer) => cx.send(peer, answer),
+                    None => {}
+                }
+                if self.replicas.role(peer).is_some() {
+                    self.release(cx, peer);
+                }
+            }
             (Message::Tell(root, last, items), _, Some(_)) => self.on_updates(cx, root, last, items),
             (Message::Have(id, versions), _, Some(peer)) => self.on_ack_request(cx.now, peer, id, versions),
             (Message::Kept(id, disk), _, Some(peer)) => {
@@ -349,7 +367,7 @@ impl Kv {
         self.advance_writes(cx);
         let contacts = self.advance_contacts(cx);
         let requested_sync = self.run_requested_sync(cx);
-        self.acks.answer_requests(cx, self.repair.ledger(), self.saver.persisted(), self.config.disk);
+        self.acks.answer_requests(cx, &self.tunnels, self.repair.ledger(), self.saver.persisted(), self.config.disk);
         self.report(cx);
         let expiry = self.table().next_expiry().map(|after| cx.now + Duration::from_millis(after));
         let deadlines =
@@ -398,6 +416,7 @@ impl Kv {
         self.expiry.retain_streams(|stream| self.repair.has_stream(stream));
         self.abort_stalled_transfer(cx.now);
         self.retry_handshakes(cx);
+        self.maintain_tunnels(cx);
     }
 
     fn save(&mut self, cx: Cx<'_, '_>) {
@@ -443,7 +462,9 @@ impl Protocol for Kv {
 
     fn on_message(&mut self, cx: &mut Context<'_, Self>, from: From, message: Message) {
         self.expire(cx);
-        if let Some(message) = self.reassemble(cx, from, message) {
+        if let Some(from) = self.tunnels.receive(cx, from, &message)
+            && let Some(message) = self.reassemble(cx, from, message)
+        {
             self.dispatch(cx, from, message);
         }
         self.flush(cx);
@@ -488,6 +509,7 @@ impl Protocol for Kv {
         self.expire(cx);
         self.wiring.stream(stream, event);
         self.on_push_stream(cx, stream, event);
+        self.on_tunnel_stream(cx, stream, event);
         self.in_repair(cx, |repair, cx| repair.on_stream(cx, stream, event));
         self.flush(cx);
     }

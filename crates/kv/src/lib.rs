@@ -13,6 +13,7 @@
 //! 6. **A leaving node hands its data over** first (`handover`).
 //! 7. **Independently created databases** stay separate until the operator merges them (`origin`). Data flows only
 //!    between nodes that have compared theirs in a handshake (`contacts`).
+//! 8. **A peer whose UDP is blocked** receives the same messages on a stream (`tunnels`, driven by `fallback`).
 //!
 //! The store is not linearizable: one of two concurrent writes is lost, and there are no locks, elections or unique names.
 
@@ -39,6 +40,7 @@ mod saver;
 mod shared;
 mod sync;
 mod table;
+mod tunnels;
 mod unsaved;
 mod version;
 

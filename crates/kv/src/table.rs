@@ -166,6 +166,11 @@ impl Table {
         }
     }
 
+    /// Returns the peer whose message is being handled.
+    pub(crate) fn sender(&self) -> Option<PeerId> {
+        self.peers.get(usize::from(self.sender).checked_sub(1)?).copied()
+    }
+
     /// Returns the last writer whose timestamp was more than a minute ahead of the local clock, and its lead in milliseconds. One
     /// of the two clocks is wrong.
     pub fn fast_clock(&self) -> Option<(PeerId, u64)> {

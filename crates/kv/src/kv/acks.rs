@@ -8,6 +8,7 @@ use crate::item::KeyVersion;
 use crate::message::{Message, REVISION};
 use crate::replicas::choose;
 use crate::table::Table;
+use crate::tunnels::Tunnels;
 use bruit_kit::{Segment, Set};
 use bruit_proto::{Context, Duration, PeerId, Time, mutant};
 use std::collections::{BTreeMap, BTreeSet};
@@ -232,10 +233,10 @@ impl Acks {
     }
 
     /// Answers the requests whose versions are in the log up to position `persisted`, and drops those that have timed out.
-    pub(super) fn answer_requests(&mut self, cx: Cx<'_, '_>, table: &Table, persisted: u64, disk: bool) {
+    pub(super) fn answer_requests(&mut self, cx: Cx<'_, '_>, tunnels: &Tunnels, table: &Table, persisted: u64, disk: bool) {
         self.requests.retain_mut(|request| {
             if request.advance(table, persisted) {
-                cx.send(request.peer, Message::Kept(request.id, disk));
+                tunnels.send(cx, request.peer, Message::Kept(request.id, disk));
                 return false;
             }
             !matches!(request.waits_for, WaitsFor::Data(_, deadline) if deadline <= cx.now)

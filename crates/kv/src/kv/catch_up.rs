@@ -73,7 +73,7 @@ impl Kv {
         if cx.now >= self.catch_up.next_probe {
             self.catch_up.next_probe = cx.now + PROBE_INTERVAL;
             for (peer, _) in witnesses.iter().filter(|(_, ranges)| !ranges.is_all()) {
-                cx.send(*peer, compare::probe(self.repair.ledger()));
+                self.tunnels.send(cx, *peer, compare::probe(self.repair.ledger()));
             }
             // At random, because a node that is fetching cannot donate, and replicas that restart together time out together.
             if elapsed >= PROBE_TIMEOUT && !self.repair.is_fetching() && cx.rng.below(16) == 0 {

@@ -112,6 +112,7 @@ impl Kv {
 
     pub(super) fn on_peer_gone(&mut self, cx: Cx<'_, '_>, peer: PeerId) {
         self.replicas.remove(peer);
+        self.tunnels.remove(cx, peer);
         self.contacts.peers.remove(&peer);
         self.contacts.schedule_review(cx.now);
         self.release(cx, peer);
@@ -137,7 +138,7 @@ impl Kv {
     /// Sends a message to one of the [replicas](Kv::replicas), after a handshake if it is only presumed to be one.
     pub(super) fn send_to_replica(&mut self, cx: Cx<'_, '_>, peer: PeerId, message: Message) {
         if self.replicas.is_active(peer) {
-            cx.send(peer, message);
+            self.tunnels.send(cx, peer, message);
         } else {
             self.counters.dropped += u64::from(!self.contacts.deferred.add(peer, cx.now, Pending::Outbound(message)));
         }
@@ -165,7 +166,7 @@ impl Kv {
         for pending in self.contacts.deferred.take(peer) {
             match pending {
                 Pending::Inbound(from, message) => self.dispatch(cx, from, message),
-                Pending::Outbound(message) if self.replicas.is_active(peer) => cx.send(peer, message),
+                Pending::Outbound(message) if self.replicas.is_active(peer) => self.tunnels.send(cx, peer, message),
                 // The peer is no longer in the tree, so the updates go to the rest of its segment.
                 Pending::Outbound(Message::Tell(root, last, items)) => {
                     if let Some(segment) = Segment::between(peer.0.wrapping_sub(root.0), last.0.wrapping_sub(root.0)) {

@@ -164,7 +164,7 @@ impl Kv {
         self.table().len() > self.table().shared().0 || self.table().tombstones() > 0
     }
 
-    fn own_origin(&self, now: Time) -> Origin {
+    pub(super) fn own_origin(&self, now: Time) -> Origin {
         // A bootstrapping node reports that data exists, even before the first entry has arrived.
         let filled = self.has_data() || self.state() == SyncState::Bootstrapping;
         let age = match self.discovery.origin.id {
@@ -179,28 +179,30 @@ impl Kv {
     /// Starts a handshake. A node without a database sends, as its age, how long it has been searching.
     pub(super) fn send_handshake(&mut self, cx: Cx<'_, '_>, peer: PeerId) {
         self.contacts.add(peer);
-        cx.send(peer, Message::Meet(self.own_origin(cx.now), true));
+        self.tunnels.expect_answer(peer, cx.now);
+        self.tunnels.send(cx, peer, Message::Meet(self.own_origin(cx.now), true));
     }
 
-    pub(super) fn on_handshake(&mut self, cx: Cx<'_, '_>, peer: PeerId, theirs: &Origin, is_request: bool) {
+    /// Handles a peer's handshake, and returns the answer if there is one.
+    pub(super) fn on_handshake(&mut self, cx: Cx<'_, '_>, peer: PeerId, theirs: &Origin, is_request: bool) -> Option<Message> {
         if is_request && theirs.id != 0 && self.state() == SyncState::Discovering {
             // Only a reply takes this node's start time into account.
-            return self.send_handshake(cx, peer);
+            self.send_handshake(cx, peer);
+            return None;
         }
         self.contacts.add(peer);
         self.classify(cx, peer, theirs);
         if !theirs.whole && theirs.id == self.discovery.origin.id && mutant("whole by one that is not") {
             self.apply(cx, Input::TransferVerified);
         }
-        if is_request {
+        is_request.then(|| {
             let mut origin = self.own_origin(cx.now);
             let is_newer = (cx.now.since(self.sync.readable_since()).as_millis() as u64) < theirs.age;
             if theirs.id == 0 && origin.whole && origin.filled && is_newer {
                 origin.id = 0;
             }
-            cx.send(peer, Message::Meet(origin, false));
-        }
-        self.release(cx, peer);
+            Message::Meet(origin, false)
+        })
     }
 
     fn classify(&mut self, cx: Cx<'_, '_>, peer: PeerId, theirs: &Origin) {
@@ -359,7 +361,7 @@ impl Kv {
             if !self.is_optional(cx, peer) {
                 self.send_handshake(cx, peer);
             } else if self.contacts.contains(peer) {
-                cx.send(peer, Message::Meet(self.own_origin(cx.now), announcement == Announcement::Change));
+                self.tunnels.send(cx, peer, Message::Meet(self.own_origin(cx.now), announcement == Announcement::Change));
             }
         }
     }

@@ -206,7 +206,8 @@ impl Kv {
             let any = if pending.attempts == 1 { peers[0] } else { peers[cx.rng.below(peers.len() as u32) as usize] };
             // The writer's deadline includes no delay.
             let preferred = audit.peer.or((pending.attempts == 0).then_some(pending.version.by));
-            cx.send(preferred.filter(|peer| self.replicas.is_readable(*peer)).unwrap_or(any), request(pending.version));
+            let peer = preferred.filter(|peer| self.replicas.is_readable(*peer)).unwrap_or(any);
+            self.tunnels.send(cx, peer, request(pending.version));
             pending.attempts += 1;
         }
     }

@@ -153,15 +153,16 @@ impl Kv {
         let peer = peers[(first + handover.rounds as usize) % peers.len()];
         handover.rounds += 1;
         let (rounds, table) = (handover.rounds, self.repair.ledger());
-        cx.send(peer, compare::probe(table));
+        self.tunnels.send(cx, peer, compare::probe(table));
         for (id, versions) in handover.proof.listing.iter_mut().flat_map(|listing| &mut listing.requests) {
             // An expired entry may have been forgotten on both sides.
             versions.retain(|version| table.has(*version));
-            cx.send(peer, Message::Have(*id, versions.clone()));
+            self.tunnels.send(cx, peer, Message::Have(*id, versions.clone()));
         }
         if rounds == 1 {
             self.in_repair(cx, |repair, cx| repair.begin(cx, peer));
         } else if rounds > ROUNDS_BEFORE_LISTING {
+            self.test_datagrams(cx, peer);
             self.continue_listing(cx, peer);
         }
     }
@@ -180,7 +181,7 @@ impl Kv {
                 versions.truncate(per_request);
                 if !versions.is_empty() {
                     let id = self.acks.take_ids(1);
-                    cx.send(peer, Message::Have(id, versions.clone()));
+                    self.tunnels.send(cx, peer, Message::Have(id, versions.clone()));
                     listing.requests.push((id, versions));
                 }
             }
@@ -202,7 +203,7 @@ impl Kv {
         }
         let id = self.acks.take_ids(1);
         proof.barriers.push_back((id, peer, ranges));
-        cx.send(peer, Message::Have(id, Vec::new()));
+        self.tunnels.send(cx, peer, Message::Have(id, Vec::new()));
     }
 
     /// Handles a peer's acknowledgement of a barrier or of a listing request.

@@ -118,6 +118,11 @@ impl Kv {
         self.replicas.having(|role| role == Role::Conflicting)
     }
 
+    /// Returns `true` if `peer` has completed a handshake, so that this node knows which database it has.
+    pub fn has_answered(&self, peer: PeerId) -> bool {
+        self.replicas.role(peer).is_some()
+    }
+
     /// Returns the counters of this replica.
     pub fn counters(&self) -> Counters {
         self.counters
