@@ -40,6 +40,14 @@ where
         self.sessions.iter().any(|session| session.stream == stream)
     }
 
+    /// Ends all sessions, and drops what they have queued. Use it when the ledger is replaced by unrelated data.
+    pub fn end_sessions(&mut self, cx: &mut Context<'_, Self>) {
+        for session in std::mem::take(&mut self.sessions) {
+            _ = cx.write(session.stream, Message::Over(false));
+            cx.close(session.stream);
+        }
+    }
+
     /// Queues a turn's remaining output on the stream that the input came from, or on a stream to the peer.
     pub(crate) fn queue_on_stream(&mut self, cx: &mut Context<'_, Self>, to: Destination, output: StreamOutput<L>) {
         if output.messages.is_empty() && output.items.is_empty() {

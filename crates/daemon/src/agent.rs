@@ -5,6 +5,7 @@ use crate::features::access::Http;
 use crate::features::aggregate::StandingQueries;
 use crate::features::dns::DnsServer;
 use crate::features::encryption::AgentKeys;
+use crate::features::kv::lost::LostFile;
 use crate::features::query::PendingQueries;
 use crate::features::ring::Forwarder;
 use crate::features::service::Registry;
@@ -47,6 +48,8 @@ pub struct Agent {
     pub(super) started_at: SystemTime,
     /// The aggregate queries that `aggregate.keep` runs every second.
     pub(super) standing_queries: StandingQueries,
+    /// The file with the writes that an automatic merge of databases has discarded.
+    pub(super) lost_file: LostFile,
     /// The queries that await the answer of a connected handler.
     pub(super) pending_queries: PendingQueries,
     /// Forwards requests to the owners of their keys, if `forward` is set.
@@ -84,6 +87,7 @@ impl Agent {
             started: Instant::now(),
             started_at: SystemTime::now(),
             standing_queries: StandingQueries::default(),
+            lost_file: LostFile::default(),
             pending_queries: PendingQueries::default(),
             dns: OnceLock::new(),
             tags,

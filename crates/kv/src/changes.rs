@@ -135,6 +135,11 @@ impl Journal {
         self.entries.push_back(entry);
     }
 
+    /// Drops all entries, so that every earlier cursor reports a gap.
+    pub(crate) fn invalidate(&mut self) {
+        *self = Journal { process: self.process, first: self.end().sequence + 1, ..Journal::default() };
+    }
+
     /// Returns the cursor just after the newest entry.
     pub(crate) fn end(&self) -> Cursor {
         Cursor { process: self.process, sequence: self.first + self.entries.len() as u64 }

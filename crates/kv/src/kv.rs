@@ -7,6 +7,7 @@ mod discovery;
 mod expiry;
 mod fallback;
 mod handover;
+mod merge;
 mod read;
 mod replicate;
 mod transfer;
@@ -256,6 +257,9 @@ impl Kv {
         if is_readable == old.is_readable() {
             return;
         }
+        if is_readable {
+            self.release_entries();
+        }
         // Transferred data must reach the disk before the log counts as complete.
         let position = if input == Input::TransferVerified { self.table().unsaved.last() } else { 0 };
         self.saver.set_complete_at(is_readable.then_some(position));
@@ -268,7 +272,7 @@ impl Kv {
     fn select_replicas(&mut self) {
         self.replicas.accept(match self.state() {
             SyncState::CatchingUp | SyncState::Synced => Accept::All,
-            SyncState::Degraded(_) if !self.has_data() => Accept::Readable,
+            SyncState::Degraded(_) if !self.has_data() && !self.table().is_holding() => Accept::Readable,
             _ => Accept::WithData,
         });
     }
@@ -455,6 +459,9 @@ impl Protocol for Kv {
         self.acks.start_ids_at(cx.rng.bits() as u32);
         self.schedule.reported.cursor = table.cursor();
         self.sync.start(cx.now);
+        if self.state().is_readable() {
+            self.release_entries();
+        }
         self.discovery.announce();
         self.in_repair(cx, |repair, cx| repair.on_start(cx));
         self.poll(cx);

@@ -11,8 +11,9 @@
 //! 5. **A replica serves only a complete copy.** [`SyncState`] changes on evidence, never on a timeout (`sync`, driven by
 //!    `discovery`, `transfer` and `catch_up`).
 //! 6. **A leaving node hands its data over** first (`handover`).
-//! 7. **Independently created databases** stay separate until the operator merges them (`origin`). Data flows only
-//!    between nodes that have compared theirs in a handshake (`contacts`).
+//! 7. **Independently created databases** stay separate until the operator merges them (`origin`), unless one is
+//!    young and yields to the other (`merge`). Data flows only between nodes that have compared theirs in a handshake
+//!    (`contacts`).
 //! 8. **A peer whose UDP is blocked** receives the same messages on a stream (`tunnels`, driven by `fallback`).
 //!
 //! The store is not linearizable: one of two concurrent writes is lost, and there are no locks, elections or unique names.
@@ -60,5 +61,5 @@ pub use row::{MAX_KEY, MAX_VALUE, Row};
 pub use saver::DAMAGE_KEY;
 pub use shared::{LastWrite, SHARED_PREFIX};
 pub use sync::{Awaiting, Degradation, Stage, SyncState, SyncStatus};
-pub use table::Table;
+pub use table::{LostWrite, Table};
 pub use version::{ParseVersionError, Version};

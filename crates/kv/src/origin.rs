@@ -1,11 +1,30 @@
 //! Database identity, which keeps independently created databases from being merged when their nodes are connected by accident.
 
-use bruit_proto::{Malformed, Reader, Wire, put_varint, varint_size};
+use bruit_proto::{Malformed, Reader, Rng, Wire, mutant, put_varint, varint_size};
 
 /// The maximum number of merged database ids that are recorded; more than operators merge in practice.
 const MAX_MERGED: usize = 16;
 /// The age in milliseconds below which a database merges automatically: it was created while its nodes were still joining.
 const AUTO_MERGE_AGE_MS: u64 = 60_000;
+/// The bits that are set in a new id. Of two young databases, earlier releases keep the one with the lower id, which is then
+/// almost always one that they have created.
+const ID_PREFIX: u64 = 0xFFF << 52;
+
+/// Returns the id for a new database.
+pub(crate) fn new_id(rng: &mut Rng) -> u64 {
+    rng.bits() | ID_PREFIX
+}
+
+/// Returns the entry that accompanies `id` in [`Origin::merged`] if that database was merged automatically. Earlier releases pass
+/// it on like any id.
+fn automatic_mark(id: u64) -> u64 {
+    id ^ 1
+}
+
+/// Returns `true` unless the mutant is enabled that merges all databases by last write wins.
+fn protects_established() -> bool {
+    !mutant("younger database overwrites the established one")
+}
 
 /// The identity and state of a database, as exchanged in the handshake.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,7 +37,8 @@ pub struct Origin {
     pub filled: bool,
     /// Whether the sender has a complete copy.
     pub whole: bool,
-    /// The ids of the databases that were merged into this one.
+    /// The ids of the databases that were merged into this one. After an automatic merge, the id is listed a second time with
+    /// its lowest bit inverted.
     pub merged: Vec<u64>,
 }
 
@@ -31,6 +51,8 @@ pub(crate) enum Verdict {
     Adopt,
     /// The peer adopts the local database.
     Wait,
+    /// The peer's database is younger but has the lower id. It adopts the local one once that lists it as merged.
+    Absorb,
     /// The databases were created independently, and only the operator can merge them.
     Conflict,
 }
@@ -39,36 +61,65 @@ impl Origin {
     /// Decides which side adopts the other's database. The two sides reach matching verdicts, at the latest in the next
     /// handshake.
     pub(crate) fn compare(&self, other: &Origin) -> Verdict {
-        let is_young = |origin: &Origin| !origin.filled || origin.age < AUTO_MERGE_AGE_MS;
         let (was_merged, has_merged) = (other.merged.contains(&self.id), self.merged.contains(&other.id));
         if self.id == other.id {
             Verdict::Same
         } else if was_merged || has_merged {
-            // If both sides were merged at once, the ids break the tie. Otherwise each would follow the other forever.
-            if was_merged && (!has_merged || self.id > other.id) { Verdict::Adopt } else { Verdict::Wait }
+            // If both sides were merged at once, a complete copy and then the ids break the tie. Otherwise each would follow the
+            // other forever.
+            let loses_tie = (self.whole, other.id) < (other.whole, self.id);
+            if was_merged && (!has_merged || loses_tie) { Verdict::Adopt } else { Verdict::Wait }
         } else {
-            // A database with data wins, then an established one, then the one with the lower id.
-            let priority = |origin: &Origin| (origin.filled, !is_young(origin), !origin.id);
-            match (is_young(self), is_young(other)) {
+            // A database with data wins, then an established one, then the one with the lower id, as in all releases. Only
+            // the side that would lose compares the ages, so latency cannot make both sides wait.
+            let priority = |origin: &Origin| (origin.filled, !origin.is_young(), !origin.id);
+            match (self.is_young(), other.is_young()) {
                 (false, false) => Verdict::Conflict,
-                _ if priority(self) < priority(other) => Verdict::Adopt,
-                _ => Verdict::Wait,
+                _ if priority(self) > priority(other) => Verdict::Wait,
+                _ if self.filled && self.age > other.age && protects_established() => Verdict::Absorb,
+                _ => Verdict::Adopt,
             }
         }
     }
 
-    /// Adopts the identity of `other`, and records this database and those merged into it as merged.
-    pub(crate) fn adopt(&mut self, other: &Origin) {
-        let mut merged = other.merged.clone();
-        if self.filled {
-            merged.push(self.id);
-            merged.append(&mut self.merged);
+    fn is_young(&self) -> bool {
+        !self.filled || self.age < AUTO_MERGE_AGE_MS
+    }
+
+    /// Returns `true` if this database has data that gives way to that of `other` when it adopts it. Otherwise the operator has
+    /// merged the two, and the last write wins.
+    pub(crate) fn yields_to(&self, other: &Origin) -> bool {
+        let is_automatic = self.is_young() || other.merged.contains(&automatic_mark(self.id));
+        self.id != 0 && self.filled && is_automatic && protects_established()
+    }
+
+    /// Lists `other` as merged automatically, which makes its nodes adopt this database.
+    pub(crate) fn absorb(&mut self, other: &Origin) {
+        self.add_merged(&[other.id, automatic_mark(other.id)]);
+    }
+
+    /// Adds to the merged ids. Those that were there give way if the list is full.
+    pub(crate) fn add_merged(&mut self, ids: &[u64]) {
+        let mut merged = Vec::new();
+        for id in ids.iter().chain(&self.merged) {
+            let pair = [*id, automatic_mark(*id)].into_iter().filter(|id| ids.contains(id) || self.merged.contains(id));
+            let new: Vec<u64> = pair.filter(|id| !merged.contains(id)).collect();
+            if !new.contains(&self.id) && merged.len() + new.len() <= MAX_MERGED {
+                merged.extend(new);
+            }
         }
         merged.sort_unstable();
-        merged.dedup();
-        merged.retain(|id| *id != other.id);
-        merged.truncate(MAX_MERGED);
-        *self = Origin { id: other.id, age: other.age, merged, ..*self };
+        self.merged = merged;
+    }
+
+    /// Adopts the identity of `other`, and records this database and those merged into it as merged.
+    pub(crate) fn adopt(&mut self, other: &Origin) {
+        let old = std::mem::replace(self, Origin { filled: self.filled, whole: self.whole, ..other.clone() });
+        if old.filled {
+            let mark = old.yields_to(other).then(|| automatic_mark(old.id));
+            let ids: Vec<u64> = [old.id].into_iter().chain(mark).chain(old.merged).collect();
+            self.add_merged(&ids);
+        }
     }
 }
 
@@ -130,6 +181,39 @@ mod tests {
             Verdict::Adopt,
             "an empty database yields at any age"
         );
+    }
+
+    #[test]
+    fn older_of_two_young_databases_wins_whatever_its_id() {
+        for (older_id, younger_id) in [(10, 20), (20, 10)] {
+            let mut older = origin(older_id, 30_000, true);
+            let younger = origin(younger_id, 29_000, true);
+            if older.compare(&younger) == Verdict::Absorb {
+                older.absorb(&younger);
+            }
+            assert_eq!((older.compare(&younger), younger.compare(&older)), (Verdict::Wait, Verdict::Adopt));
+            assert!(younger.yields_to(&older));
+        }
+    }
+
+    #[test]
+    fn late_node_yields_only_after_an_automatic_merge() {
+        let established = origin(10, 2 * AUTO_MERGE_AGE_MS, true);
+        for (age, is_automatic) in [(0, true), (AUTO_MERGE_AGE_MS, false)] {
+            let mut first = origin(20, age, true);
+            first.adopt(&established);
+            assert_eq!(origin(20, AUTO_MERGE_AGE_MS, true).yields_to(&first), is_automatic);
+        }
+    }
+
+    #[test]
+    fn full_list_keeps_the_latest_id_and_splits_no_pair() {
+        let mut established = Origin { merged: vec![100], ..origin(1000, 0, true) };
+        for id in (2..50).step_by(2) {
+            established.absorb(&origin(id, 0, true));
+            assert!(established.merged.len() <= MAX_MERGED && established.merged.contains(&id));
+            assert!(established.merged.iter().all(|id| *id == 100 || established.merged.contains(&automatic_mark(*id))));
+        }
     }
 
     #[test]

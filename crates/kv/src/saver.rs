@@ -3,6 +3,9 @@
 //! | row | value |
 //! |---|---|
 //! | `v` + key hash | an [`Item`], with deadlines in node time |
+//! | `h` + key hash | a zero byte and an [`Item`] that a merge holds back |
+//! | `l` + key hash + version | whether it was a delete, and an [`Item`] that a merge has discarded |
+//! | `m` | present while `v` rows may belong to the database before a merge, and have yet to be held back |
 //! | `o` | the [`Origin`]; its age is the creation time in node time, and `whole` means that the log holds a complete copy |
 //! | `c` | a timestamp above all that the clock has issued |
 //! | `t` | node time at the last batch, in milliseconds |
@@ -13,7 +16,7 @@ use crate::clock::RESERVATION;
 use crate::item::Item;
 use crate::key_hash::KeyHash;
 use crate::origin::Origin;
-use crate::table::Table;
+use crate::table::{RowId, Table};
 use crate::unsaved::DirtyKey;
 use bruit_kit::{Hlc, Ledger, Order, Span};
 use bruit_proto::{Batch, Reader, Receipt, Restored, Wire};
@@ -29,6 +32,9 @@ const REWRITE_STEP: usize = 1000;
 const CLOCK_STEP_MS: u64 = 500;
 
 const ITEM: u8 = b'v';
+const HELD: u8 = b'h';
+const LOST: u8 = b'l';
+const MERGING: u8 = b'm';
 const CLOCK: u8 = b'c';
 const ORIGIN: u8 = b'o';
 const TIME: u8 = b't';
@@ -51,6 +57,8 @@ pub(crate) struct Saver {
     /// Whether the origin row marks the log as complete.
     marked_complete: bool,
     damage: Damage,
+    /// The held entries have left their `v` rows once the log has reached this position. `None` without the merge row.
+    held_at: Option<u64>,
     has_unreplicated_writes: bool,
     metadata_changed: bool,
     /// Whether the most recently completed batch was lost.
@@ -77,6 +85,8 @@ pub(crate) struct InFlight {
     /// The position of its last change.
     position: u64,
     hashes: Vec<KeyHash>,
+    displaced: Vec<RowId>,
+    ends_holding: bool,
     clears_damage: bool,
     is_done: bool,
 }
@@ -92,6 +102,12 @@ impl Saver {
                     Ok(item) => table.restore(item),
                     Err(_) => saver.damage = Damage::RepairedAt(0),
                 },
+                Some(kind @ (&HELD | &LOST)) => {
+                    if table.restore_displaced(*kind == LOST, &mut input).is_err() {
+                        saver.damage = Damage::RepairedAt(0);
+                    }
+                }
+                Some(&MERGING) => saver.held_at = Some(0),
                 Some(&CLOCK) => table.clock.restore(Hlc(input.u64().unwrap_or_default())),
                 Some(&TIME) => time = input.u64().ok(),
                 Some(&STATUS) => status = input.u64().and_then(|now| Ok((now, input.u64()?, input.u8()?))).ok(),
@@ -105,6 +121,10 @@ impl Saver {
             let (_, wall, unreplicated) = status.filter(|status| status.0 == now).unwrap_or((now, now, 0));
             table.restore_time(now, wall);
             (saver.wall_offset, saver.has_unreplicated_writes) = (wall.wrapping_sub(now), unreplicated != 0);
+        }
+        if saver.is_holding() {
+            table.hold_all();
+            saver.begin_holding(table);
         }
         saver.marked_complete = origin.as_ref().is_some_and(|origin| origin.whole);
         saver.complete_at = (saver.marked_complete && !saver.is_damaged()).then_some(0);
@@ -134,6 +154,18 @@ impl Saver {
 
     pub(crate) fn save_metadata(&mut self) {
         self.metadata_changed = true;
+    }
+
+    /// Records that the entries of `table` have just been held back. That takes many batches, so each of them carries the merge
+    /// row and the new origin, from which the next process can finish it.
+    pub(crate) fn begin_holding(&mut self, table: &Table) {
+        self.held_at = Some(table.unsaved.last());
+        self.metadata_changed = true;
+    }
+
+    /// Returns `true` until the held entries are on disk.
+    pub(crate) fn is_holding(&self) -> bool {
+        self.held_at.is_some()
     }
 
     pub(crate) fn set_complete_at(&mut self, position: Option<u64>) {
@@ -168,6 +200,7 @@ impl Saver {
         self.continue_rewrite(table);
         let mut position = self.in_flight.back().map_or(self.persisted, |batch| batch.position);
         let (mut batch, mut hashes, mut size, mut must_reach) = (Batch::new(), Vec::new(), 0, 0);
+        let mut displaced = Vec::new();
         while (size < BATCH_BYTES || position < must_reach)
             && let Some((next, DirtyKey { hash, batch_end })) = table.unsaved.pop()
         {
@@ -176,10 +209,20 @@ impl Saver {
             let value = table.disk_item(hash).map(|item| encoded(Vec::with_capacity(item.size()), &item));
             size += 17 + value.as_ref().map_or(0, Vec::len);
             batch.push((encoded(vec![ITEM], &hash), value));
+            while let Some((id, value)) = table.take_dirty(hash) {
+                size += value.as_ref().map_or(0, Vec::len);
+                batch.push((displaced_key(id), value));
+                displaced.push(id);
+            }
         }
         // An earlier batch can still be lost while this one is kept.
         let reached = if self.in_flight.is_empty() { position } else { self.persisted };
-        let is_complete = self.complete_at.is_some_and(|at| at <= reached);
+        let ends_holding = self.held_at.take_if(|at| *at <= self.persisted).is_some();
+        if ends_holding || (self.is_holding() && (self.metadata_changed || !batch.is_empty())) {
+            batch.push((vec![MERGING], (!ends_holding).then(Vec::new)));
+            self.metadata_changed = true;
+        }
+        let is_complete = !self.is_holding() && self.complete_at.is_some_and(|at| at <= reached);
         let clears_damage = is_complete && matches!(self.damage, Damage::RepairedAt(at) if at <= reached);
         if clears_damage {
             self.damage = Damage::None;
@@ -193,7 +236,10 @@ impl Saver {
             return None;
         }
         self.add_clocks(table, &mut batch);
-        Some((batch, InFlight { receipt: Receipt::default(), position, hashes, clears_damage, is_done: false }))
+        Some((
+            batch,
+            InFlight { receipt: Receipt::default(), position, hashes, displaced, ends_holding, clears_damage, is_done: false },
+        ))
     }
 
     fn add_clocks(&mut self, table: &Table, batch: &mut Batch) {
@@ -250,6 +296,12 @@ impl Saver {
         for hash in &lost.hashes {
             table.unsaved.add(*hash);
         }
+        for id in &lost.displaced {
+            table.mark_dirty(*id);
+        }
+        if lost.ends_holding || self.is_holding() {
+            self.begin_holding(table);
+        }
         table.unsaved.tie(lost.hashes.iter().copied());
         if lost.clears_damage && self.damage == Damage::None {
             self.damage = Damage::RepairedAt(lost.position);
@@ -259,6 +311,13 @@ impl Saver {
             *at = table.unsaved.last();
         }
         (self.is_paused, self.metadata_changed, self.clock) = (true, true, Hlc::default());
+    }
+}
+
+fn displaced_key((hash, version): RowId) -> Vec<u8> {
+    match version {
+        None => encoded(vec![HELD], &hash),
+        Some(version) => [&encoded(vec![LOST], &hash)[..], &version.at.0.to_be_bytes(), &version.by.0.to_be_bytes()].concat(),
     }
 }
 

@@ -1,3 +1,9 @@
+mod displaced;
+
+pub use displaced::LostWrite;
+pub(crate) use displaced::RowId;
+
+use self::displaced::Displaced;
 use crate::changes::{Changes, Cursor, Journal};
 use crate::clock::Clock;
 use crate::item::{Gone, Item, KeyVersion, key_version};
@@ -32,6 +38,21 @@ enum Entry {
 }
 
 impl Entry {
+    fn from_disk(item: Item) -> Entry {
+        match item {
+            Item::Value(row) => Entry::Value(row),
+            Item::Gone(_, Gone { stamp: version, until: None }) => Entry::Tombstone(version),
+            Item::Gone(_, Gone { stamp: version, until: Some(until) }) => Entry::ExpiringTombstone(Box::new((version, until))),
+        }
+    }
+
+    fn to_disk(&self, hash: KeyHash) -> Item {
+        match self {
+            Entry::Value(row) => Item::Value(row.clone()),
+            _ => Item::Gone(hash, Gone { stamp: self.version(), until: self.until() }),
+        }
+    }
+
     fn version(&self) -> Version {
         match self {
             Entry::Value(row) => row.version(),
@@ -113,6 +134,7 @@ pub struct Table {
     /// The keys that the TTL audit has requested, and the copies of their current versions that have arrived.
     audited: BTreeSet<KeyHash>,
     duplicates: Vec<Item>,
+    displaced: Displaced,
 }
 
 impl Table {
@@ -138,6 +160,7 @@ impl Table {
             sender: 0,
             audited: BTreeSet::new(),
             duplicates: Vec::new(),
+            displaced: Displaced::default(),
         }
     }
 
@@ -418,23 +441,14 @@ impl Table {
 
     /// Returns a key's entry in its on-disk form, or `None` if its record must be deleted.
     pub(crate) fn disk_item(&self, hash: KeyHash) -> Option<Item> {
-        self.entry(hash).map(|entry| match entry {
-            Entry::Value(row) => Item::Value(row.clone()),
-            Entry::Tombstone(version) => Item::Gone(hash, Gone { stamp: *version, until: None }),
-            Entry::ExpiringTombstone(tombstone) => Item::Gone(hash, Gone { stamp: tombstone.0, until: Some(tombstone.1) }),
-        })
+        self.entry(hash).map(|entry| entry.to_disk(hash))
     }
 
     /// Inserts an item that was read from disk.
     pub(crate) fn restore(&mut self, item: Item) {
         let id = item.version();
         self.clock.on_restored(id.at);
-        let entry = match item {
-            Item::Value(row) => Entry::Value(row),
-            Item::Gone(_, Gone { stamp: version, until: None }) => Entry::Tombstone(version),
-            Item::Gone(_, Gone { stamp: version, until: Some(until) }) => Entry::ExpiringTombstone(Box::new((version, until))),
-        };
-        self.set(id.key, Some(entry));
+        self.set(id.key, Some(Entry::from_disk(item)));
     }
 
     /// Converts an entry to its wire form, in which deadlines are remaining durations.
@@ -510,6 +524,7 @@ impl Set for Table {
             self.refused += 1;
             return false;
         }
+        self.save_overwritten(id.key, &entry);
         self.replace(id.key, entry);
         true
     }

@@ -28,6 +28,7 @@
 
 mod delete;
 mod deprecated;
+mod lost;
 mod memory;
 pub(super) mod setup;
 pub(crate) mod watch;
@@ -47,8 +48,8 @@ use crate::types::error::{CallError, Stopped};
 use crate::types::event::Event;
 use bruit_proto::PeerId;
 pub use bruit_stacks::kv::{
-    Ack, Awaiting, Config, Counters, Cursor, Degradation, Durability, Expected, MAX_CHANGES, MAX_KEY, MAX_VALUE, MAX_WRITE,
-    Refused, Stage, SyncState, SyncStatus, Version,
+    Ack, Awaiting, Config, Counters, Cursor, Degradation, Durability, Expected, LostWrite, MAX_CHANGES, MAX_KEY, MAX_VALUE,
+    MAX_WRITE, Refused, Stage, SyncState, SyncStatus, Version,
 };
 use bruit_stacks::kv::{HandoverState, Kv, Row};
 use bruit_stacks::{Full, kv};

@@ -55,8 +55,16 @@ impl Contacts {
         self.peers.contains(&peer)
     }
 
+    pub(super) fn iter(&self) -> impl Iterator<Item = PeerId> {
+        self.peers.iter().copied()
+    }
+
     pub(super) fn add(&mut self, peer: PeerId) {
         self.peers.insert(peer);
+    }
+
+    pub(super) fn drop_deferred(&mut self) {
+        self.deferred = Deferred::default();
     }
 
     pub(super) fn schedule_review(&mut self, now: Time) {

@@ -2,7 +2,7 @@
 
 use super::{Cx, Event, Kv, TICK};
 use crate::message::Message;
-use crate::origin::{Origin, Verdict};
+use crate::origin::{self, Origin, Verdict};
 use crate::replicas::Role;
 use crate::sync::{Awaiting, Input, SyncState};
 use bruit_kit::Backoff;
@@ -222,17 +222,42 @@ impl Kv {
             }
             (0, _) => Role::Unsettled,
             _ => match mine.compare(theirs) {
-                Verdict::Same => replica(theirs),
+                Verdict::Same => {
+                    self.detect_newcomer(peer, &mine, theirs);
+                    self.learn_merged(theirs);
+                    replica(theirs)
+                }
                 Verdict::Adopt if self.may_adopt(cx.now, &mine, theirs) => return self.adopt_database(cx, peer, mine, theirs),
                 Verdict::Conflict if self.discovery.merge_requested && self.may_adopt(cx.now, &mine, theirs) => {
                     self.discovery.merge_requested = false;
                     return self.adopt_database(cx, peer, mine, theirs);
                 }
                 Verdict::Conflict => Role::Conflicting,
-                Verdict::Adopt | Verdict::Wait => Role::Unsettled,
+                Verdict::Adopt => Role::Unsettled,
+                verdict @ (Verdict::Wait | Verdict::Absorb) => {
+                    if verdict == Verdict::Absorb {
+                        self.discovery.origin.absorb(theirs);
+                        self.saver.save_metadata();
+                        self.discovery.announce();
+                    }
+                    if theirs.yields_to(&self.discovery.origin) {
+                        self.table_mut().add_newcomer(peer);
+                    }
+                    Role::Unsettled
+                }
             },
         };
         self.set_role(cx, peer, role);
+    }
+
+    /// Records the merges that a replica knows of, so that any replica can tell a node that has missed one.
+    fn learn_merged(&mut self, theirs: &Origin) {
+        let origin = &mut self.discovery.origin;
+        let before = origin.merged.clone();
+        origin.add_merged(&[&before[..], &theirs.merged].concat());
+        if origin.merged != before {
+            self.saver.save_metadata();
+        }
     }
 
     fn set_role(&mut self, cx: Cx<'_, '_>, peer: PeerId, role: Role) {
@@ -262,12 +287,23 @@ impl Kv {
         // Each adoption is announced to all contacts, so nodes that follow each other in a cycle would do nothing else.
         let too_soon = self.discovery.adopted_at.is_some_and(|at| now.since(at) < TICK);
         // Another database cannot supply the data that an incomplete copy lacks, unless it has absorbed this one.
-        !too_soon && (mine.whole || !mine.filled || theirs.merged.contains(&mine.id))
+        let is_supplied = mine.whole || !mine.filled || theirs.merged.contains(&mine.id);
+        // A node that yields stops serving until it has copied the data, so it waits for a peer that can donate.
+        let has_donor = !self.must_yield(mine, theirs) || (theirs.whole && theirs.filled);
+        !too_soon && is_supplied && has_donor
     }
 
-    /// Switches to a peer's database, keeping the local data.
+    fn must_yield(&self, mine: &Origin, theirs: &Origin) -> bool {
+        self.has_data() && mine.yields_to(theirs)
+    }
+
+    /// Switches to a peer's database, keeping the local data unless it yields to the peer's.
     fn adopt_database(&mut self, cx: Cx<'_, '_>, peer: PeerId, mut mine: Origin, theirs: &Origin) {
-        let input = if mine.filled && mine.whole { Input::FellBehind } else { Input::DataFound };
+        let yields = self.must_yield(&mine, theirs);
+        if yields {
+            self.hold_entries(cx);
+        }
+        let input = if mine.filled && mine.whole && !yields { Input::FellBehind } else { Input::DataFound };
         mine.adopt(theirs);
         self.set_origin(cx.now, mine);
         self.abort_transfer();
@@ -288,7 +324,7 @@ impl Kv {
 
     fn create_if_missing(&mut self, cx: Cx<'_, '_>) {
         if self.discovery.origin.id == 0 {
-            self.set_origin(cx.now, Origin { id: cx.rng.bits().max(1), age: 0, ..self.discovery.origin.clone() });
+            self.set_origin(cx.now, Origin { id: origin::new_id(cx.rng), age: 0, ..self.discovery.origin.clone() });
             (self.discovery.adopted_at, self.discovery.provisional) = (None, cx.peers.is_empty());
         }
     }

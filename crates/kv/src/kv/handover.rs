@@ -106,6 +106,13 @@ impl Kv {
         }
     }
 
+    /// Discards the proof of a running handover, because the table has gained local entries.
+    pub(super) fn restart_handover(&mut self) {
+        if let Some(handover) = &mut self.handover {
+            handover.proof = Proof::default();
+        }
+    }
+
     /// Returns `true` if the node can leave although no replica has confirmed its data.
     fn has_nothing_to_hand_over(&self) -> bool {
         if !self.saver.has_unreplicated_writes() && !self.state().is_readable() {
@@ -125,9 +132,11 @@ impl Kv {
         if self.handover() != Some(HandoverState::Running) {
             return None;
         }
-        let is_unnecessary = self.has_nothing_to_hand_over();
+        // No peer has the entries that a merge holds back.
+        let is_holding = self.table().is_holding();
+        let is_unnecessary = !is_holding && self.has_nothing_to_hand_over();
         let handover = self.handover.as_mut()?;
-        if handover.proof.confirmed.is_all() {
+        if handover.proof.confirmed.is_all() && !is_holding {
             self.saver.set_unreplicated_writes(false);
         } else if !is_unnecessary {
             if cx.now >= handover.deadline {

@@ -118,9 +118,9 @@ impl Kv {
         self.replicas.having(|role| role == Role::Conflicting)
     }
 
-    /// Returns `true` if `peer` has completed a handshake, so that this node knows which database it has.
-    pub fn has_answered(&self, peer: PeerId) -> bool {
-        self.replicas.role(peer).is_some()
+    /// Returns the peers that have been sent a handshake and have not answered it, by datagram or on a stream.
+    pub fn unanswered_peers(&self) -> impl Iterator<Item = PeerId> {
+        self.contacts.iter().filter(|peer| self.replicas.role(*peer).is_none())
     }
 
     /// Returns the counters of this replica.

@@ -29,6 +29,11 @@ pub(super) struct Dissemination {
 }
 
 impl Dissemination {
+    /// Drops the queued updates. The streams queue only versions, which are skipped once the table lacks them.
+    pub(super) fn drop_updates(&mut self) {
+        self.outbox = Outbox::default();
+    }
+
     pub(super) fn next_send(&self) -> Option<Time> {
         self.outbox.next_send()
     }

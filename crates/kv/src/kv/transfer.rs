@@ -60,6 +60,7 @@ impl Kv {
     /// Keeps a transfer running for a replica that is bootstrapping or degraded.
     pub(super) fn find_donor(&mut self, cx: Cx<'_, '_>) {
         if !self.repair.is_fetching()
+            && !self.saver.is_holding()
             && cx.now >= self.transfer.retry_at
             && let Some(donor) = Sorted(self.replicas.active()).one(cx.rng, &|_| false)
         {

@@ -4,7 +4,7 @@
 use super::Beside;
 use crate::lifecycle::Lifecycle;
 use bruit_kv::Outlook;
-use bruit_proto::{Change, Context, Duration, Peers, Protocol, Time};
+use bruit_proto::{Change, Context, Duration, PeerId, Peers, Protocol, Time};
 use bruit_swim::Status;
 
 /// A member that has answered probes for this long without publishing endpoint state or contacting the store does not run it.
@@ -36,21 +36,39 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
         let lifecycle = self.lifecycle.get().filter(|_| !is_among_partial);
         outlook.joining = (swim.is_joining() && !is_among_partial) || lifecycle.is_some_and(Lifecycle::is_searching);
         outlook.unreached_seeds = lifecycle.is_some_and(|lifecycle| !lifecycle.has_reached_seeds());
-        for member in swim.members().skip(1).filter(|member| !self.kv.peers.contains(member.id())) {
-            let (peer, state) = (member.id(), self.also.get().zip(self.state_hooks.as_ref()));
-            let is_known = state.is_some_and(|(also, state_hooks)| (state_hooks.has_state)(also, peer));
-            if is_known && !self.kv.peers.capability().is_some_and(|kv| self.has_capability(peer, kv)) {
-                continue;
-            }
-            match member.status {
-                Status::Left => {}
-                Status::Dead if is_among_partial && member.is_restored() => {}
+        for (_, status) in self.possible_replicas(now) {
+            match status {
                 Status::Dead => outlook.failed_members = true,
-                Status::Alive if !is_known && now.since(member.since) >= ANNOUNCEMENT_TIMEOUT => {}
                 _ => outlook.unknown_members = true,
             }
         }
         outlook
+    }
+
+    /// Returns the members that may hold data although they are not among the store's peers.
+    fn possible_replicas(&self, now: Time) -> impl Iterator<Item = (PeerId, Status)> {
+        let is_among_partial = self.has_partial_neighbours();
+        let others = self.core.swim().members().skip(1).filter(|member| !self.kv.peers.contains(member.id()));
+        others.filter_map(move |member| {
+            let (peer, state) = (member.id(), self.also.get().zip(self.state_hooks.as_ref()));
+            let is_known = state.is_some_and(|(also, state_hooks)| (state_hooks.has_state)(also, peer));
+            if is_known && !self.kv.peers.capability().is_some_and(|kv| self.has_capability(peer, kv)) {
+                return None;
+            }
+            match member.status {
+                Status::Left => None,
+                Status::Dead if is_among_partial && member.is_restored() => None,
+                Status::Alive if !is_known && now.since(member.since) >= ANNOUNCEMENT_TIMEOUT => None,
+                status => Some((peer, status)),
+            }
+        })
+    }
+
+    /// Returns the members that may hold data and have not told the store whether they do, and whether each has failed.
+    pub fn members_awaited_by_kv(&self, now: Time) -> Vec<(PeerId, bool)> {
+        let Some(kv) = self.kv.get() else { return Vec::new() };
+        let unlisted = self.possible_replicas(now).map(|(peer, status)| (peer, status == Status::Dead));
+        kv.unanswered_peers().map(|peer| (peer, false)).chain(unlisted).collect()
     }
 
     /// Marks the outlook as outdated. Called before the store is notified of a change in its peers.

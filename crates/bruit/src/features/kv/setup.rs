@@ -1,6 +1,6 @@
 //! Enables the key-value store on a node.
 
-use super::{ChangeSender, Config, Database, Waiters, memory};
+use super::{ChangeSender, Config, Database, Waiters, lost, memory};
 use crate::features::state::setup::Announced;
 use crate::features::{Feature, Plan, Prepared};
 use crate::node::Node;
@@ -87,5 +87,9 @@ impl Feature for Setup {
         let sender = ChangeSender(Arc::default());
         extensions.add(Arc::clone(&sender.0));
         full.with_kv(self.replica.take().expect("the replica was restored"), Box::new(move |event| sender.dispatch(&event)))
+    }
+
+    fn start(self: Box<Self>, node: &Node) {
+        tokio::spawn(lost::warn_of_losses(node));
     }
 }

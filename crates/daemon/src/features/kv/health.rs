@@ -1,9 +1,10 @@
 //! The health of the key-value store, with the cause and remedy of each problem.
 
+use super::lost;
 use crate::LOG;
 use crate::agent::Agent;
 use crate::health::Health;
-use bruit::kv::{Awaiting, Degradation, SyncState, SyncStatus};
+use bruit::kv::{Awaiting, Degradation, SyncState};
 use bruit::proto::Time;
 use bruit::stacks::Full;
 use bruit::{Node, PeerId, Stopped};
@@ -16,6 +17,8 @@ const NEARLY_FULL_PERCENT: u64 = 90;
 const LOG_INTERVAL: Duration = Duration::from_secs(1);
 /// The number of checks for which an unavailable store is assumed to be starting normally, and is not logged.
 const QUIET_START_CHECKS: u32 = 5;
+/// The maximum number of members that a message names.
+const MAX_NAMES: usize = 5;
 
 /// The problems of the key-value store. All fields are empty if the store is disabled.
 #[derive(Default)]
@@ -28,6 +31,8 @@ struct KvHealth {
     space: Option<String>,
     /// A member has an independently created database.
     apart: Option<String>,
+    /// The number of writes that a merge has discarded, and that are not in their file yet.
+    unsaved_losses: usize,
     /// A member's clock is far ahead.
     clock: Option<String>,
 }
@@ -35,26 +40,29 @@ struct KvHealth {
 pub(super) async fn check(health: &mut Health, agent: &Agent) -> Result<(), Stopped> {
     let now = agent.node.now();
     let kv = agent.node.handle().inspect(move |full| KvHealth::read(full, now)).await?;
-    let problems = [&kv.sync, &kv.space, &kv.apart, &kv.clock].into_iter().flatten().cloned();
+    let lost = lost::problem(agent, kv.unsaved_losses).await;
+    let united = kv.apart.into_iter().chain(lost).reduce(|all, next| all + ". " + &next);
+    let problems = [&kv.sync, &kv.space, &united, &kv.clock].into_iter().flatten().cloned();
     health.database = problems.reduce(|all, next| all + ". " + &next);
     health.is_leaving |= kv.is_leaving;
     health.require("whole", kv.sync);
     health.report("space", kv.space);
-    health.report("united", kv.apart);
+    health.report("united", united);
     Ok(())
 }
 
 impl KvHealth {
     fn read(full: &Full, now: Time) -> KvHealth {
         let Some(kv) = full.kv() else { return KvHealth::default() };
-        let name = |peer: PeerId| full.swim().member(peer).map_or_else(|| format!("{peer:?}"), |m| m.record.name().to_owned());
+        let name = |peer: PeerId| name(full, peer);
         let (status, apart) = (kv.sync_status(now), kv.conflicting_peers().map(name).collect::<Vec<_>>().join(", "));
         KvHealth {
             is_leaving: kv.is_leaving(),
-            sync: (!status.ready).then(|| sync_problem(&status).unwrap_or_else(|| "the key-value store is catching up".into())),
+            sync: (!status.ready).then(|| sync_problem(full, now).unwrap_or_else(|| "the key-value store is catching up".into())),
             space: space_problem(kv.table().bytes(), kv.table().tombstone_bytes(), kv.max()),
             apart: (!apart.is_empty())
                 .then(|| format!("{apart}: independently created database; `bruit kv merge --yes` merges it with this one")),
+            unsaved_losses: kv.lost().len(),
             clock: kv.table().fast_clock().map(|(peer, ahead)| {
                 let ahead = humantime::format_duration(Duration::from_secs(ahead / 1000));
                 let effect = "the keys written there win over concurrent writes until that time; correct the wrong clock";
@@ -64,25 +72,63 @@ impl KvHealth {
     }
 }
 
+fn name(full: &Full, peer: PeerId) -> String {
+    full.swim().member(peer).map_or_else(|| format!("{peer:?}"), |member| member.record.name().to_owned())
+}
+
+/// Lists the failed or the live members whose answer the store lacks. Returns `None` if there are none.
+fn awaited_names(full: &Full, now: Time, has_failed: bool) -> Option<String> {
+    let awaited = full.members_awaited_by_kv(now).into_iter().filter(|(_, failed)| *failed == has_failed);
+    let mut names: Vec<String> = awaited.map(|(peer, _)| name(full, peer)).collect();
+    names.sort_unstable();
+    let more = names.len().saturating_sub(MAX_NAMES);
+    names.truncate(MAX_NAMES);
+    let suffix = if more > 0 { format!(" and {more} more") } else { String::new() };
+    (!names.is_empty()).then(|| names.join(", ") + &suffix)
+}
+
+/// Describes the members that the store is waiting for, and how to end each wait.
+fn awaited_members(full: &Full, now: Time) -> Option<String> {
+    let silent = awaited_names(full, now, false).map(|names| {
+        format!("no answer yet from {names}; if that lasts, unblock the member's port, or stop it and `bruit force-leave` it")
+    });
+    let failed = awaited_names(full, now, true).map(|names| {
+        format!("a failed member may hold the cluster's data: start {names}, or use `bruit force-leave` if the data is gone")
+    });
+    failed.into_iter().chain(silent).reduce(|all, next| all + "; " + &next)
+}
+
 /// Describes why the replica is not synced, and the remedy.
-pub(super) fn sync_problem(status: &SyncStatus) -> Option<String> {
+pub(super) fn sync_problem(full: &Full, now: Time) -> Option<String> {
     const NEW_CLUSTER: &str = "if this is a new cluster, run `bruit kv merge --yes`";
-    const CHECK_LOG: &str = "the log names it, and it needs both TCP and UDP";
+    const MEMBERS: &str = "waiting for the members to report whether they hold data";
+    let status = full.kv()?.sync_status(now);
+    let awaited = || awaited_members(full, now).map(|members| format!("; {members}")).unwrap_or_default();
     let cause = match status.state {
         SyncState::Degraded(Degradation::DamagedLog) => " (its log lost records)",
         _ => "",
     };
     let waiting = match status.awaiting? {
         Awaiting::Seeds => {
-            format!("a seed that may hold the cluster's data cannot be resolved or reached; {CHECK_LOG}; {NEW_CLUSTER}")
+            format!(
+                "a seed that may hold the cluster's data cannot be resolved or reached; the log names it{}; {NEW_CLUSTER}",
+                awaited()
+            )
         }
-        Awaiting::FailedMembers => format!("a failed member may hold the cluster's data; {NEW_CLUSTER}"),
-        Awaiting::Members => "waiting for the members to report whether they hold data".into(),
+        Awaiting::FailedMembers | Awaiting::Members => match awaited_members(full, now) {
+            Some(members) => format!("{MEMBERS}; {members}; {NEW_CLUSTER}"),
+            None => MEMBERS.into(),
+        },
         Awaiting::Transfer => format!("{} % copied from a peer", status.progress.unwrap_or(0) / 10),
         Awaiting::Room => "the cluster's data does not fit; raise kv.max or the memory limit, and restart the agent".into(),
-        Awaiting::Donor if status.state.is_readable() => "no other replica is reachable, so reads may be stale".into(),
+        Awaiting::Donor if status.state.is_readable() => {
+            format!("no other replica is reachable, so reads may be stale{}", awaited())
+        }
         Awaiting::Donor => {
-            "no replica with a complete copy is reachable; start one, or accept this copy with `bruit kv merge --yes`".into()
+            let awaited = [true, false].into_iter().filter_map(|has_failed| awaited_names(full, now, has_failed));
+            let names = awaited.reduce(|all, next| all + ", " + &next).map(|names| format!(" (no answer from {names})"));
+            let remedy = "start one, or accept this copy with `bruit kv merge --yes`";
+            format!("no replica with a complete copy is reachable{}; {remedy}", names.unwrap_or_default())
         }
         _ => "comparing with its peers".into(),
     };
@@ -109,7 +155,9 @@ pub(super) async fn log_sync_state(node: Node) {
         if reason != logged && (reason.is_none() || rounds > QUIET_START_CHECKS || matches!(status.state, SyncState::Degraded(_)))
         {
             logged = reason;
-            match sync_problem(&status).filter(|_| reason.is_some()) {
+            let now = node.now();
+            let Ok(problem) = node.handle().inspect(move |full| sync_problem(full, now)).await else { return };
+            match problem.filter(|_| reason.is_some()) {
                 Some(problem) if status.awaiting == Some(Awaiting::Transfer) => info!(target: LOG, "{problem}"),
                 Some(problem) => warn!(target: LOG, "{problem}"),
                 None => info!(target: LOG, "the key-value store is available"),

@@ -2,6 +2,7 @@
 
 pub mod change;
 mod health;
+pub(crate) mod lost;
 mod metrics;
 mod routes;
 mod settings;
@@ -9,6 +10,7 @@ mod settings;
 use super::Feature;
 use crate::settings::Settings;
 use bruit::{Builder, Membership};
+use std::sync::Arc;
 
 pub(super) const FEATURE: Feature = Feature {
     cluster_paths: &["/v1/kv", "/v1/database/stream"],
@@ -17,7 +19,10 @@ pub(super) const FEATURE: Feature = Feature {
     settings: settings::SETTINGS,
     warnings: |settings, values| settings::exceeds_memory(settings, values).into_iter().collect(),
     configure: |node, settings, _| configure(node, settings),
-    spawn: |agent| drop(tokio::spawn(health::log_sync_state(agent.node.clone()))),
+    spawn: |agent| {
+        tokio::spawn(health::log_sync_state(agent.node.clone()));
+        tokio::spawn(lost::save_continually(Arc::clone(agent)));
+    },
     health: |health, agent, _| Box::pin(health::check(health, agent)),
     metrics: |page, agent| Box::pin(metrics::write(page, agent)),
     ..Feature::EMPTY

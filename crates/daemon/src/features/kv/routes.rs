@@ -46,10 +46,12 @@ async fn status(State(agent): State<Arc<Agent>>) -> JsonResult<ReplicaStatus> {
         Stage::Whole => api::Stage::Readable,
     };
     let sync = agent.node.kv().sync_status().await?;
+    let now = agent.node.now();
+    let reason = agent.node.handle().inspect(move |full| super::health::sync_problem(full, now)).await?;
     Ok(Json(ReplicaStatus {
         state: sync.state.name().into(),
         ready: sync.ready,
-        reason: super::health::sync_problem(&sync),
+        reason,
         progress: sync.progress.map(|permille| f64::from(permille) / 1000.0),
         lag: sync.lag,
         last_comparison_ms: sync.last_comparison.map(|ago| ago.as_millis() as u64),
