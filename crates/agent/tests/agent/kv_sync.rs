@@ -45,6 +45,38 @@ fn a_new_node_with_an_unreachable_seed_serves_nothing_until_it_has_the_data() {
 }
 
 #[test]
+fn writes_that_an_automatic_merge_discards_are_saved_and_reported() {
+    for has_data_dir in [true, false] {
+        let machine = Machine::new();
+        let dir = machine.path("b");
+        let (_a, at) = machine.start("a", &[]);
+        assert_exit(&machine.bruit(&["kv", "put", "config", "production", "--agent", "a"]), 0);
+        let (_b, _) = machine.start("b", &["--data-dir", &dir][..if has_data_dir { 2 } else { 0 }]);
+        assert_exit(&machine.bruit(&["kv", "put", "config", "default", "--if", "none", "--agent", "b"]), 0);
+        assert_exit(&machine.bruit(&["kv", "put", "extra", "1", "--agent", "b"]), 0);
+        assert_exit(&machine.bruit(&["join", &at, "--agent", "b"]), 0);
+        wait_for_value(&machine, "a", "extra", b"1");
+        for agent in ["a", "b"] {
+            assert_eq!(text(&machine.bruit(&["kv", "get", "config", "--agent", agent]).stdout).trim(), "production");
+        }
+
+        let health = || text(&machine.bruit(&["health", "--agent", "b"]).stdout);
+        until_status(&machine, "b", |_| health().contains("1 conflicting write, saved in "));
+        assert_exit(&machine.bruit(&["health", "--agent", "b"]), 1);
+        let report = health();
+        let file = report.split_once("saved in ").and_then(|(_, rest)| rest.split(';').next()).expect("a path");
+        assert_eq!(file.starts_with(&dir) && file.ends_with("/kv-lost.jsonl"), has_data_dir, "{file}");
+        assert_eq!(std::fs::read_to_string(file).expect("the file"), "{\"key\":\"config\",\"value\":\"default\"}\n");
+        assert_eq!(get(&machine, "b", "/readyz").0, 200);
+
+        assert_exit(&machine.bruit(&["kv", "import", file, "--agent", "b"]), 0);
+        wait_for_value(&machine, "a", "config", b"default");
+        std::fs::remove_file(file).expect("the file");
+        until_status(&machine, "b", |_| !health().contains("conflicting"));
+    }
+}
+
+#[test]
 fn new_nodes_that_name_each_other_as_seeds_need_no_operator() {
     let machine = Machine::new();
     let addresses = ["a", "b", "c"].map(|name| machine.start(name, &[]).1);

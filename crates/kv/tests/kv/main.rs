@@ -2,8 +2,10 @@
 
 mod acks;
 mod behaviour;
+mod blocked_udp;
 mod clocks;
 mod common;
 mod conformance;
 mod handover;
+mod merge;
 mod sync;

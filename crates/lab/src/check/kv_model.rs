@@ -24,6 +24,8 @@ struct KeyVersion {
 struct TrackedWrite {
     at: Duration,
     stamp: Version,
+    /// The id of the database that accepted it.
+    database: u64,
     keys: Vec<String>,
     disks: BTreeSet<u32>,
 }
@@ -68,7 +70,7 @@ impl KvModel {
         by: Process,
         at: Duration,
         mutations: &[Mutation],
-        accepted_write: Accepted,
+        (accepted_write, database): (Accepted, u64),
         has_unique_name: bool,
     ) -> CheckResult {
         let Accepted { id, stamp } = accepted_write;
@@ -81,7 +83,7 @@ impl KvModel {
             mutations.iter().map(|mutation| mutation.key.len() + mutation.value.as_ref().map_or(0, Vec::len)).sum();
         self.sizes.push((at, mutations.len() as u64, bytes as u64));
         let keys = mutations.iter().map(|mutation| mutation.key.clone()).collect();
-        self.waiting.insert((by, id), TrackedWrite { at, stamp, keys, disks: BTreeSet::new() });
+        self.waiting.insert((by, id), TrackedWrite { at, stamp, database, keys, disks: BTreeSet::new() });
         match before {
             Some(other) if has_unique_name && !self.lost.iter().any(|lost| lost.1 == by.0) => {
                 Err((Invariant::K5, format!("version {stamp:?} was already used for a write by {other:?}")))
@@ -121,7 +123,7 @@ impl KvModel {
         id: u32,
         safe: Durability,
         (hosts, damaged): (u32, usize),
-        disk: impl FnMut(u32) -> Kv,
+        mut disk: impl FnMut(u32) -> Kv,
     ) -> CheckResult {
         let Some(mut write) = self.waiting.remove(&(by, id)) else { return Ok(()) };
         if safe.disks == 0 {
@@ -129,7 +131,11 @@ impl KvModel {
         }
         // Check the writer's disk first, which is usually enough.
         let others = (0..hosts).filter(|host| *host != by.0);
-        write.find_on_disks([by.0].into_iter().chain(others), safe.disks as usize, disk);
+        for host in [by.0].into_iter().chain(others) {
+            if write.disks.len() < safe.disks as usize && self.is_stored(&write, &disk(host)) {
+                write.disks.insert(host);
+            }
+        }
         let lost = damaged + self.lost.iter().filter(|lost| lost.0 >= write.at).count();
         let (found, reported) = (write.disks.len(), safe.disks as usize);
         let (stamp, holds) = (write.stamp, found + lost >= reported);
@@ -139,6 +145,26 @@ impl KvModel {
         } else {
             Err((Invariant::K2, format!("{stamp:?} was acknowledged as stored on {reported} disks, but is on {found}")))
         }
+    }
+
+    /// Returns whether a replica has `write` or later ones, in its table or set aside by a merge.
+    fn is_stored(&self, write: &TrackedWrite, kv: &Kv) -> bool {
+        let is_held = |key| kv.table().held_version(key) >= Some(write.stamp);
+        write.keys.iter().all(|key| write.has_key_in(key, kv.table()) || is_held(key) || self.is_merged_away(write, key, kv))
+    }
+
+    /// Returns whether an automatic merge has accounted for `write` or a later write of `key`: the replica reports it as lost, or
+    /// it was made in another database and differs in nothing that could be saved.
+    fn is_merged_away(&self, write: &TrackedWrite, key: &str, kv: &Kv) -> bool {
+        let current = kv.table().row(key).map(Row::value);
+        let is_redundant = |version: &KeyVersion| {
+            // The delete of a value with a TTL is stored like its expiry.
+            version.value.as_deref() == current || version.has_ttl || (version.value.is_none() && self.has_ttl(key))
+        };
+        self.versions[key].range(write.stamp..).any(|(stamp, version)| {
+            kv.lost().any(|lost| (lost.key.as_str(), lost.version, &lost.value) == (key, *stamp, &version.value))
+                || (write.database != kv.id() && is_redundant(version))
+        })
     }
 
     /// Records that `host` lost its disk.
@@ -163,12 +189,15 @@ impl KvModel {
         }
     }
 
-    /// Checks that each write persisted by one of `members` is present at all of them, or was overwritten by a later write (K2).
-    /// Applies after the fault-free phase.
-    pub(super) fn check_durable(&self, members: &[(u32, &Table)]) -> Result<(), (u32, String)> {
+    /// Checks that each write persisted by one of `members` is present at all of them, was overwritten by a later write, or was saved
+    /// as lost in a merge (K2). Applies after the fault-free phase.
+    pub(super) fn check_durable(&self, members: &[(u32, &Kv)]) -> Result<(), (u32, String)> {
         for write in self.durable.iter().filter(|write| members.iter().any(|member| write.disks.contains(&member.0))) {
-            for (node, base) in members {
-                if let Some(key) = write.keys.iter().find(|key| !self.is_current(base, key, write.stamp)) {
+            let is_merged_away = |key| members.iter().any(|(_, kv)| self.is_merged_away(write, key, kv));
+            for (node, kv) in members {
+                let base = kv.table();
+                if let Some(key) = write.keys.iter().find(|key| !self.is_current(base, key, write.stamp) && !is_merged_away(key))
+                {
                     let (has, disks) = (base.row(key).map(Row::version), &write.disks);
                     return Err((
                         *node,
@@ -245,19 +274,10 @@ impl KvModel {
 
 impl TrackedWrite {
     fn is_in(&self, base: &Table) -> bool {
-        let version = |key: &String| bruit_kit::Version::new(KeyHash::of(key), self.stamp.at).by(self.stamp.by);
-        self.keys.iter().all(|key| base.has(version(key)))
+        self.keys.iter().all(|key| self.has_key_in(key, base))
     }
 
-    /// Searches the disks of `hosts` for this write, until `count` of them are known to contain it.
-    fn find_on_disks(&mut self, hosts: impl Iterator<Item = u32>, count: usize, mut disk: impl FnMut(u32) -> Kv) {
-        for host in hosts {
-            if self.disks.len() >= count {
-                break;
-            }
-            if self.is_in(disk(host).table()) {
-                self.disks.insert(host);
-            }
-        }
+    fn has_key_in(&self, key: &str, base: &Table) -> bool {
+        base.has(bruit_kit::Version::new(KeyHash::of(key), self.stamp.at).by(self.stamp.by))
     }
 }

@@ -2,7 +2,7 @@
 
 use super::kv_model::KvModel;
 use super::violation::Invariant;
-use bruit_kv::{Change, Cursor, Row, Table, Version};
+use bruit_kv::{Change, Cursor, Kv, Row, Table, Version};
 use std::collections::BTreeMap;
 
 /// The number of changes per read. It is small so that watchers sometimes fall behind.
@@ -13,6 +13,8 @@ const BATCH_SIZE: usize = 7;
 pub(super) struct Watcher {
     /// The generation of the watched process on its host.
     generation: u32,
+    /// The id of the database at the last read.
+    database: u64,
     cursor: Cursor,
     rows: BTreeMap<String, Row>,
     /// The latest version of each key, and whether that version was a deletion or an expiry.
@@ -30,17 +32,22 @@ impl Watcher {
 
     /// Reads the next batch of changes, if any were reported, and checks them. `clock_changed` indicates that the clock of the
     /// host was changed, in which case a value with a TTL may have expired early.
-    pub(super) fn read(&mut self, generation: u32, base: &Table, model: &KvModel, clock_changed: bool) -> CheckResult {
+    pub(super) fn read(&mut self, generation: u32, kv: &Kv, model: &KvModel, clock_changed: bool) -> CheckResult {
         let is_new = std::mem::replace(&mut self.generation, generation) != generation;
         if !self.is_behind && !is_new {
             return Ok(());
         }
+        let base = kv.table();
         let batch = base.changes(self.cursor, "", BATCH_SIZE);
         if is_new {
             self.last.clear();
             if !batch.gap {
                 return Err((Invariant::K3, "accepted a cursor from the previous process without reporting a gap".into()));
             }
+        }
+        // A replica that yields in a merge starts again with the established database, whose versions may be older.
+        if std::mem::replace(&mut self.database, kv.id()) != kv.id() && batch.gap {
+            self.last.clear();
         }
         (self.cursor, self.is_behind) = (batch.next, batch.more);
         if batch.gap {

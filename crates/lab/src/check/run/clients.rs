@@ -94,11 +94,18 @@ impl Run<'_> {
         // A batch delete includes only the keys that exist at this node.
         mutations.retain(|mutation| mutation.value.is_some() || *keys == 1 || kv.table().row(&mutation.key).is_some());
         let before = mutations.iter().filter_map(|mutation| kv.table().row(&mutation.key)).map(Row::version).max();
+        let database = kv.id();
         let ack = (*disks > 1).then_some(Ack { nodes: *disks, within: ACK_TIMEOUT });
         let receipt = self.world.command(*node, |full, cx| full.in_kv(cx, |kv, cx| kv.write(cx, &mutations, ack)));
         if let Some(Ok(receipt)) = receipt {
             let has_unique_name = self.processes[*node as usize].as_ref().is_some_and(|process| self.holders(process.id) == 1);
-            let result = self.clients.model.accepted(self.process(*node), self.world.now(), &mutations, receipt, has_unique_name);
+            let result = self.clients.model.accepted(
+                self.process(*node),
+                self.world.now(),
+                &mutations,
+                (receipt, database),
+                has_unique_name,
+            );
             let is_later = before.is_none_or(|before| before < receipt.stamp);
             let earlier = || (Invariant::K4, format!("overwrote {before:?} with {:?}, which is not newer", receipt.stamp));
             let violation = result
@@ -196,7 +203,7 @@ impl Run<'_> {
         let generation = self.world.start_count(node);
         let Some(kv) = self.world.protocol(node).kv() else { return Ok(()) };
         let KvClients { watchers, model, clock_changed, .. } = &mut self.clients;
-        let result = watchers[node as usize].read(generation, kv.table(), model, clock_changed.contains(&node));
+        let result = watchers[node as usize].read(generation, kv, model, clock_changed.contains(&node));
         result.map_err(|(invariant, message)| self.violation(invariant, Some(node), message))
     }
 
@@ -257,8 +264,7 @@ impl Run<'_> {
             };
             return Err(self.violation(Invariant::K1, Some(*node), message));
         }
-        let bases: Vec<_> = replicas.iter().map(|(node, kv)| (*node, kv.table())).collect();
-        self.clients.model.check_durable(&bases).map_err(|(node, message)| self.violation(Invariant::K2, Some(node), message))
+        self.clients.model.check_durable(&replicas).map_err(|(node, message)| self.violation(Invariant::K2, Some(node), message))
     }
 }
 
