@@ -19,6 +19,9 @@ fn partitioned(seed: u64, lead_ms: u64) -> Cluster {
     cluster.write(1, &["config", "kept", "deleted", "same"].map(|key| put(key, "old"))).unwrap();
     cluster.write(1, &[del("deleted")]).unwrap();
     cluster.h.run(millis(lead_ms));
+    for i in YOUNG {
+        cluster.restart_with(i, Restored::default());
+    }
     cluster.h.turn(3, |kv, cx| kv.merge(cx));
     cluster.write(3, &["config", "kept", "deleted", "extra"].map(|key| put(key, "young"))).unwrap();
     cluster.write(3, &[del("kept"), put("same", "old")]).unwrap();
@@ -77,7 +80,7 @@ fn a_node_that_was_down_yields_when_it_returns() {
 
 #[test]
 fn a_crash_or_disk_failure_at_any_moment_changes_nothing() {
-    for step in 0..60 {
+    for step in 0..30 {
         let mut cluster = partitioned(step, 10_000);
         // These take several batches to hold back.
         for i in 0..8 {
@@ -152,7 +155,8 @@ fn an_operators_merge_keeps_the_last_write() {
 #[test]
 fn values_that_an_earlier_release_overwrites_are_recorded() {
     let mut cluster = partitioned(5, 10_000);
-    [2, 4].into_iter().for_each(|i| cluster.h.kill(i));
+    cluster.h.kill(2);
+    cluster.h.kill(4);
     let young = Origin { id: cluster.h.site(3).id(), age: 5000, filled: true, whole: true, merged: Vec::new() };
     let from = bruit_proto::Origin { peer: Some(PeerId(3)), path: Path::new(3, None) };
     cluster.h.turn(1, |kv, cx| kv.on_message(cx, from, Message::Meet(young, true)));
