@@ -5,7 +5,7 @@
 use crate::encryption;
 use bruit_node::{KeyRing, Node, Settings};
 use bruit_proto::{Duration, NoPeers, Protocol, Reader, Record, Tags, Wire};
-use bruit_sim::{Links, ProcessStart, Traffic, World, id, name};
+use bruit_sim::{Direction, Links, ProcessStart, Traffic, World, id, name};
 use bruit_stacks::beside::Message;
 use bruit_stacks::kv::{self, Ack, HandoverState, Kv, MAX_VALUE, Mutation, SyncState};
 use bruit_stacks::{CoreConfig, Full, history};
@@ -292,4 +292,57 @@ fn a_handover_finds_the_only_node_that_stays() {
     (1..24).for_each(|i| cluster.world.command(i, |full, cx| full.hand_over_kv(cx, 20 * SECOND)));
     cluster.until(1..24, 20 * SECOND, |kv| kv.handover() == Some(HandoverState::Complete));
     assert!(has("key")(cluster.kv(0)));
+}
+
+#[test]
+fn a_member_without_udp_neither_blocks_a_new_cluster_nor_stays_stale() {
+    for (n, blocked, direction) in
+        [(5, 4, Direction::Inbound), (5, 4, Direction::Both), (2, 0, Direction::Both), (20, 7, Direction::Both)]
+    {
+        let mut cluster = Cluster::new(n, 9, |_| Kind::Agent);
+        cluster.world.block_udp(blocked, direction);
+        cluster.start(0..n, 0);
+        cluster.until_synced(0..n, 30 * SECOND);
+        cluster.put(blocked, "outward", 10, 2);
+        cluster.put(1, "inward", 10, 1);
+        cluster.until(0..n, 10 * SECOND, |kv| has("outward")(kv) && has("inward")(kv));
+
+        cluster.world.heal();
+        cluster.world.run(60 * SECOND);
+        let before = cluster.world.total_traffic();
+        cluster.put(blocked, "large", 1000, 2);
+        cluster.world.run(SECOND);
+        assert!((cluster.world.total_traffic() - before).stream_bytes_heard < 1000, "the store is back on UDP");
+    }
+}
+
+#[test]
+fn the_only_data_is_found_behind_a_udp_firewall() {
+    let mut cluster = Cluster::new(4, 10, |i| if i == 0 { Kind::Seedless } else { Kind::Agent });
+    cluster.start(0..1, 0);
+    cluster.until_synced(0..1, 5 * SECOND);
+    cluster.put(0, "key", 10, 1);
+    cluster.world.block_udp(0, Direction::Both);
+    cluster.start(1..4, 0);
+    cluster.until(1..4, 30 * SECOND, |kv| kv.state().is_readable());
+    assert!((1..4).all(|i| has("key")(cluster.kv(i))));
+}
+
+#[test]
+fn a_young_cluster_keeps_its_values_when_a_younger_one_joins() {
+    for seed in 0..4 {
+        let mut cluster = Cluster::new(16, seed, |_| Kind::Agent);
+        for (nodes, size) in [(0..12, 1), (12..16, 2)] {
+            cluster.start(nodes.clone(), nodes.start);
+            cluster.until_synced(nodes.clone(), 10 * SECOND);
+            cluster.put(nodes.start, "config", size, 2);
+            cluster.put(nodes.start, &format!("only/{size}"), size, 2);
+            cluster.world.run(SECOND);
+        }
+        cluster.join(12, 0);
+        let is_established = |kv: &Kv| kv.table().row("config").is_some_and(|row| row.value().len() == 1);
+        cluster.until(0..16, 20 * SECOND, |kv| is_established(kv) && has("only/1")(kv) && has("only/2")(kv));
+        cluster.until_synced(0..16, 20 * SECOND);
+        assert!((0..16).all(|i| is_established(cluster.kv(i)) && cluster.kv(i).lost().len() == usize::from(i >= 12)));
+    }
 }
