@@ -39,7 +39,7 @@ invariants! {
     K1: "a replica that becomes readable has the data that the others had when it started, unless the operator accepted its \
          copy; after the faults, all members are ready and have the same data",
     K2: "a write is on as many disks as its acknowledgement reports; after the faults, all members have it or a later write of \
-         its key, unless every disk that had it was lost",
+         its key, unless every disk that had it was lost or a merge has saved it as discarded",
     K3: "applying the changes that a watcher reads reproduces the data of its node",
     K4: "no node reverts to an earlier version of a key, so no delete is undone",
     K5: "every value that a node stores was written, and no two writes have the same version",
