@@ -60,6 +60,8 @@ pub struct Beside<Q: Protocol, R: Protocol = Never> {
     has_announced: bool,
     /// When the outlook of the store may next be refreshed in a large cluster.
     next_outlook: Time,
+    /// When the store may next be told of members that answer only over TCP.
+    next_datagram_test: Time,
     /// The progress of copying shared keys from the key-value store to endpoint state.
     shared: SharedKeySync,
     wiring: Wiring<Said<Q::Event, R::Event>>,
@@ -188,6 +190,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
             state_hooks: None,
             has_announced: false,
             next_outlook: Time::ZERO,
+            next_datagram_test: Time::ZERO,
             shared: SharedKeySync::default(),
             wiring: Wiring::with_key_prefixes(Self::KEYS),
         }
@@ -409,6 +412,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
             self.synchronise_core(cx);
             self.announce_capabilities(cx);
             self.admit_unlisted(cx);
+            self.report_blocked_udp(cx);
             self.sync_shared_keys(cx);
             if let Some(aggregate) = self.aggregate.get_mut() {
                 aggregate.set_record(&self.core.swim().me().record);

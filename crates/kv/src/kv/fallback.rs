@@ -7,9 +7,13 @@ use bruit_proto::{Context, PeerId, StreamEvent, StreamId};
 impl Kv {
     /// Tests whether datagrams can be exchanged with `peer`, and uses a stream for them if not. Call it on evidence that the
     /// peer's UDP is blocked: an idle replica expects no replies, so it cannot notice that itself.
+    ///
+    /// `peer` may be a member that is not among the peers, because its announcement of the store cannot arrive. If it answers, it
+    /// is [unlisted](Kv::take_unlisted).
     pub fn test_datagrams(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
-        if cx.peers.is_member(peer) && !self.tunnels.covers(peer) {
-            self.send_handshake(cx, peer);
+        if !self.tunnels.covers(peer) {
+            self.tunnels.expect_answer(peer, cx.now);
+            cx.send(peer, Message::Meet(self.own_origin(cx.now), true));
         }
     }
 
@@ -18,7 +22,7 @@ impl Kv {
             if let Some(peer) = self.tunnels.on_opened(stream, cx.now) {
                 self.send_both_ways(cx, stream, peer);
             }
-        } else if let Some(peer) = self.tunnels.on_closed(stream) {
+        } else if let Some(peer) = self.tunnels.on_closed(stream).filter(|peer| cx.peers.is_member(*peer)) {
             self.test_datagrams(cx, peer);
         }
     }

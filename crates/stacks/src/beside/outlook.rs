@@ -5,13 +5,15 @@ use super::Beside;
 use crate::lifecycle::Lifecycle;
 use bruit_kv::Outlook;
 use bruit_proto::{Change, Context, Duration, PeerId, Peers, Protocol, Time};
-use bruit_swim::Status;
+use bruit_swim::{Status, Unreachable};
 
 /// A member that has answered probes for this long without publishing endpoint state or contacting the store does not run it.
 const ANNOUNCEMENT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Computing the outlook scans all members. Above this many it is refreshed at intervals instead of in every turn.
 const SMALL_CLUSTER: u32 = 64;
 const REFRESH_INTERVAL: Duration = Duration::from_millis(100);
+/// The interval at which the store is told of members that answer only over TCP.
+const DATAGRAM_TEST_INTERVAL: Duration = Duration::from_secs(1);
 
 impl<Q: Protocol, R: Protocol> Beside<Q, R> {
     /// Calls [`Kv::hand_over`](bruit_kv::Kv::hand_over), taking failed members into account. Does nothing without the store.
@@ -45,20 +47,27 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
         outlook
     }
 
+    fn has_endpoint_state(&self, peer: PeerId) -> bool {
+        self.also.get().zip(self.state_hooks.as_ref()).is_some_and(|(also, hooks)| (hooks.has_state)(also, peer))
+    }
+
     /// Returns the members that may hold data although they are not among the store's peers.
     fn possible_replicas(&self, now: Time) -> impl Iterator<Item = (PeerId, Status)> {
         let is_among_partial = self.has_partial_neighbours();
+        // A member whose UDP is blocked may be unable to publish. In a large cluster, probing all members would take too long.
+        let needs_round_trip = self.core.swim().len() <= SMALL_CLUSTER && self.kv.get().is_some_and(|kv| kv.id() == 0);
         let others = self.core.swim().members().skip(1).filter(|member| !self.kv.peers.contains(member.id()));
         others.filter_map(move |member| {
-            let (peer, state) = (member.id(), self.also.get().zip(self.state_hooks.as_ref()));
-            let is_known = state.is_some_and(|(also, state_hooks)| (state_hooks.has_state)(also, peer));
+            let peer = member.id();
+            let is_known = self.has_endpoint_state(peer);
             if is_known && !self.kv.peers.capability().is_some_and(|kv| self.has_capability(peer, kv)) {
                 return None;
             }
+            let could_publish = now.since(member.since) >= ANNOUNCEMENT_TIMEOUT && (member.rtt().is_some() || !needs_round_trip);
             match member.status {
                 Status::Left => None,
                 Status::Dead if is_among_partial && member.is_restored() => None,
-                Status::Alive if !is_known && now.since(member.since) >= ANNOUNCEMENT_TIMEOUT => None,
+                Status::Alive if !is_known && could_publish => None,
                 status => Some((peer, status)),
             }
         })
@@ -105,6 +114,21 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
                 kv.set_outlook(outlook);
                 kv.on_joined(cx);
             });
+        }
+    }
+
+    /// Lets the store turn to streams when UDP stops working after its handshakes, or keeps announcements from arriving.
+    pub(super) fn report_blocked_udp(&mut self, cx: &mut Context<'_, Self>) {
+        if self.kv.get().is_none() || cx.now < self.next_datagram_test {
+            return;
+        }
+        self.next_datagram_test = cx.now + DATAGRAM_TEST_INTERVAL;
+        if let Some(Unreachable::Datagrams { peers, .. }) = self.core.swim().unreachable() {
+            for peer in peers {
+                if self.kv.peers.contains(peer) || !self.has_endpoint_state(peer) {
+                    self.call_kv(cx, |kv, cx| kv.test_datagrams(cx, peer));
+                }
+            }
         }
     }
 

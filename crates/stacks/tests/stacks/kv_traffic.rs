@@ -317,6 +317,21 @@ fn a_member_without_udp_neither_blocks_a_new_cluster_nor_stays_stale() {
 }
 
 #[test]
+fn a_replica_whose_udp_is_blocked_later_keeps_up_and_hands_over() {
+    for (n, direction) in [(2, Direction::Inbound), (5, Direction::Both), (20, Direction::Inbound)] {
+        let mut cluster = Cluster::idle(n, 11);
+        cluster.world.block_udp(1, direction);
+        cluster.put(0, "inward", 10, 1);
+        cluster.put(1, "outward", 10, 1);
+        cluster.until(0..n, 20 * SECOND, |kv| has("outward")(kv) && has("inward")(kv));
+        cluster.put(1, "last", 10, 1);
+        cluster.world.command(1, |full, cx| full.hand_over_kv(cx, 8 * SECOND));
+        cluster.until(1..2, 8 * SECOND, |kv| kv.handover() == Some(HandoverState::Complete));
+        cluster.until(0..n, 10 * SECOND, has("last"));
+    }
+}
+
+#[test]
 fn the_only_data_is_found_behind_a_udp_firewall() {
     let mut cluster = Cluster::new(4, 10, |i| if i == 0 { Kind::Seedless } else { Kind::Agent });
     cluster.start(0..1, 0);
