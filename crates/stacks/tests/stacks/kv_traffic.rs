@@ -302,7 +302,7 @@ fn a_member_without_udp_neither_blocks_a_new_cluster_nor_stays_stale() {
         let mut cluster = Cluster::new(n, 9, |_| Kind::Agent);
         cluster.world.block_udp(blocked, direction);
         cluster.start(0..n, 0);
-        cluster.until_synced(0..n, 30 * SECOND);
+        cluster.until(0..n, 30 * SECOND, |kv| kv.state() == SyncState::Synced);
         cluster.put(blocked, "outward", 10, 2);
         cluster.put(1, "inward", 10, 1);
         cluster.until(0..n, 10 * SECOND, |kv| has("outward")(kv) && has("inward")(kv));

@@ -34,7 +34,7 @@ impl Database<'_> {
     /// The writes may or may not have been removed.
     pub async fn forget_lost(&self, writes: &[LostWrite]) -> Result<(), CallError> {
         let writes: Vec<_> = writes.iter().map(|write| (write.key.clone(), write.version)).collect();
-        self.command(move |kv, cx| kv.forget_lost(cx, &writes)).await
+        self.handle.command(move |full, cx| full.in_kv(cx, |kv, cx| kv.forget_lost(cx, &writes))).await?.ok_or(CallError::NoKv)
     }
 }
 
