@@ -122,7 +122,10 @@ impl Encryption {
         match (binding, self.mode) {
             (_, None) => [None, None],
             (Some(b), Some(mode)) if b.is_confirmed || mode == Mode::Require => {
-                [Some(self.encrypt_for(b.session, !b.knows_local_id, &draft[Envelope::HEADER..])), None]
+                let body = &draft[Envelope::HEADER..];
+                // A peer that has restarted replies only to a packet that is as large as a hello, which the id ensures.
+                let may_be_ignored = body.len() < SENDER_SIZE && self.sessions.count_short_packet(to, b.session);
+                [Some(self.encrypt_for(b.session, !b.knows_local_id || may_be_ignored, body)), None]
             }
             (_, Some(Mode::Permissive)) => [None, self.request_session(now, at)],
             (_, Some(Mode::Require)) => {
@@ -330,6 +333,19 @@ mod tests {
             alice.set_peer_session(PeerId(i), None, None);
         }
         assert_eq!((alice.stats.renewed, alice.sessions.owner(1_000)), (1, None));
+    }
+
+    #[test]
+    fn restarted_peer_replies_although_all_packets_for_it_are_short() {
+        let (mut alice, mut bob) = (encryption(100), encryption(200));
+        let at = SocketAddr::from(([10, 0, 0, 1], 1));
+        alice.open(Time(5), at, &bob.encrypt_for(100, true, b"word")).unwrap();
+        let mut restarted = encryption(300);
+        let mut is_answered = || {
+            let [packet, _] = alice.finish(Time(5), PeerId(200), at, &mut vec![0; Envelope::HEADER + 7]);
+            matches!(restarted.open(Time(5), at, &packet.unwrap()), Ok(Arrival::Reply(..)))
+        };
+        assert_eq!([is_answered(), is_answered(), is_answered()], [false, false, true]);
     }
 
     #[test]

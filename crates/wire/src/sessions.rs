@@ -10,6 +10,9 @@ pub const MAX_NON_MEMBERS: usize = 1_024;
 /// The maximum number of retired sessions that are kept with their replay windows. At 88 bytes each, 4,096 take 352 KiB.
 pub const MAX_RETIRED: usize = 4_096;
 
+/// The number of packets without a reply after which a peer may have restarted. An ack and then a ping are normal.
+const MAX_UNANSWERED: u8 = 2;
+
 /// The replay windows of one remote session.
 #[derive(Clone, Copy, Debug, Default)]
 struct Windows {
@@ -32,6 +35,8 @@ struct PeerSession {
     is_confirmed: bool,
     /// Whether such a packet carried messages. Replies to hellos do not, so the peer can map the local session to this node's id.
     knows_local_id: bool,
+    /// The number of short packets that were encrypted for the session since its last packet.
+    unanswered: u8,
     /// The logical time of the session's last packet, or of its registration from a record.
     last_active: u64,
 }
@@ -62,6 +67,7 @@ impl PeerSession {
             record_address: None,
             is_confirmed: false,
             knows_local_id: false,
+            unanswered: 0,
             last_active: 0,
         }
     }
@@ -226,6 +232,7 @@ impl Sessions {
             (known.at, known.last_active) = (Some(from), self.clock);
             was_confirmed = std::mem::replace(&mut known.is_confirmed, true);
             known.knows_local_id |= has_messages;
+            known.unanswered = 0;
         }
         self.owners.insert(session, peer);
         if let Some(old) = old {
@@ -265,6 +272,15 @@ impl Sessions {
     pub(crate) fn binding(&self, peer: PeerId, at: SocketAddr) -> Option<Binding> {
         let known = self.peers.get(&peer)?.all().max_by_key(|k| (k.is_at(at), k.last_active))?;
         Some(Binding { session: known.session, is_confirmed: known.is_confirmed, knows_local_id: known.knows_local_id })
+    }
+
+    /// Counts a short packet for a session, and returns whether the peer has been silent for so long that it may have restarted.
+    pub(crate) fn count_short_packet(&mut self, peer: PeerId, session: u64) -> bool {
+        let known = self.peers.get_mut(&peer).and_then(|p| p.all_mut().find(|k| k.session == session));
+        known.is_some_and(|known| {
+            known.unanswered = known.unanswered.saturating_add(1);
+            known.unanswered > MAX_UNANSWERED
+        })
     }
 
     /// Returns whether a limit is exceeded, so that the local session must be renewed.
