@@ -236,6 +236,9 @@ impl<X: Part> Sink<X::Of> for PartSink<'_, X> {
     fn reject(&mut self, from: Origin, reason: &'static str) {
         self.outer.reject(from, reason);
     }
+    fn is_filling(&self) -> bool {
+        self.outer.is_filling()
+    }
     fn label(&mut self, stream: StreamId, exchange: &'static str) {
         self.outer.label(stream, exchange);
     }

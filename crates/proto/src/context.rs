@@ -51,6 +51,10 @@ pub trait Sink<P: Protocol> {
     fn know(&mut self, peer: PeerId, record: Option<&Arc<Record>>);
     /// Counts an invalid message, for [`Context::reject`].
     fn reject(&mut self, from: Origin, reason: &'static str);
+    /// Returns whether the turn is a call of [`Protocol::fill`], for [`Context::is_filling`].
+    fn is_filling(&self) -> bool {
+        false
+    }
     /// Names the exchange on a stream, for [`Context::label`]. Ignored by default.
     fn label(&mut self, stream: StreamId, exchange: &'static str) {
         let _ = (stream, exchange);
@@ -153,6 +157,11 @@ impl<'a, P: Protocol> Context<'a, P> {
     /// Reports an invalid message from a peer. The node counts it under `reason`; it is never treated as a local error.
     pub fn reject(&mut self, from: Origin, reason: &'static str) {
         self.sink.reject(from, reason);
+    }
+
+    /// Returns whether the turn is a call of [`Protocol::fill`], which may only set timers and emit events.
+    pub fn is_filling(&self) -> bool {
+        self.sink.is_filling()
     }
 
     /// Names the exchange on a stream that this protocol opened. If the stream fails, the driver logs it under this name.

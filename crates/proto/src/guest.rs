@@ -191,6 +191,9 @@ impl<P: Protocol<Message: Wire>> Sink<P> for EncodingSink<'_, P> {
     fn reject(&mut self, from: Origin, reason: &'static str) {
         self.outer.reject(from, reason);
     }
+    fn is_filling(&self) -> bool {
+        self.outer.is_filling()
+    }
     fn label(&mut self, stream: StreamId, exchange: &'static str) {
         self.outer.label(stream, exchange);
     }

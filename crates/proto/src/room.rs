@@ -102,6 +102,9 @@ impl<P: Protocol> Sink<P> for FillSink<'_, P> {
     fn reject(&mut self, _: Origin, _: &'static str) {
         panic!("{FILL_MISUSE}");
     }
+    fn is_filling(&self) -> bool {
+        true
+    }
     fn notify(&mut self, event: P::Event) {
         self.0.notify(event);
     }

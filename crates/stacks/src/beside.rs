@@ -408,6 +408,14 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
             self.hosts.have_acted = true;
             return;
         }
+        // Hosts send and persist, which `fill` must not. They act on its events in a turn of their own.
+        if cx.is_filling() {
+            if !self.wiring.is_drained() {
+                self.dispatch(cx);
+                self.in_lifecycle(cx, |lifecycle, cx, _| lifecycle.arm(cx, Some(cx.now)));
+            }
+            return;
+        }
         loop {
             self.synchronise_core(cx);
             self.announce_capabilities(cx);

@@ -180,7 +180,7 @@ impl Lifecycle {
         earliest(decision, probe)
     }
 
-    fn arm(&mut self, cx: Cx<'_, '_>, deadline: Option<Time>) {
+    pub(crate) fn arm(&mut self, cx: Cx<'_, '_>, deadline: Option<Time>) {
         if let Some(at) = deadline.filter(|at| self.armed.is_none_or(|armed| *at < armed)) {
             self.armed = Some(at);
             cx.set(Timer::Wake, at.since(cx.now));
