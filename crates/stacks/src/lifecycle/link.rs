@@ -41,6 +41,7 @@ pub(super) struct Link {
     pub(super) phase: Phase,
     pub(super) wait: Option<Wait>,
     past: Past,
+    started_as_new: bool,
     pub(super) marker: Marker,
     /// The stored members that have not appeared, and those that this node has declared dead without a witness. Bounded by the
     /// tombstones of the member table.
@@ -75,10 +76,12 @@ fn is_isolated(swim: &Swim) -> bool {
 impl Link {
     pub(super) fn new(swim: &Swim, restored: &Restored) -> Link {
         let marker = Marker::restore(restored);
+        let past = if swim.has_stored_members() && !marker.is_set() { Past::Returning } else { Past::New };
         Link {
             phase: Phase::Searching,
             wait: Some(Wait::Listening),
-            past: if swim.has_stored_members() && !marker.is_set() { Past::Returning } else { Past::New },
+            past,
+            started_as_new: past == Past::New,
             marker,
             lost: BTreeSet::new(),
             returned: BTreeSet::new(),
@@ -147,7 +150,7 @@ impl Link {
         if self.lost.remove(&peer) {
             self.returned.insert(peer);
             self.listen_until = now + if self.past == Past::Member { RETURN_TIME } else { LISTEN_TIME };
-        } else if is_first && self.was_joining && self.phase == Phase::Member {
+        } else if is_first && self.was_joining && self.started_as_new && self.phase == Phase::Member {
             // The node took itself for the first, and has now joined another cluster.
             self.phase = Phase::Searching;
             self.past = Past::New;
