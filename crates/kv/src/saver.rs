@@ -102,11 +102,10 @@ impl Saver {
                     Ok(item) => table.restore(item),
                     Err(_) => saver.damage = Damage::RepairedAt(0),
                 },
-                Some(kind @ (&HELD | &LOST)) => {
-                    if table.restore_displaced(*kind == LOST, &mut input).is_err() {
-                        saver.damage = Damage::RepairedAt(0);
-                    }
-                }
+                Some(kind @ (&HELD | &LOST)) => match table.restore_displaced(*kind == LOST, &mut input) {
+                    Ok(()) => {}
+                    Err(_) => saver.damage = Damage::RepairedAt(0),
+                },
                 Some(&MERGING) => saver.held_at = Some(0),
                 Some(&CLOCK) => table.clock.restore(Hlc(input.u64().unwrap_or_default())),
                 Some(&TIME) => time = input.u64().ok(),

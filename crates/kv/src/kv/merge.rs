@@ -18,7 +18,7 @@ impl Kv {
         self.table().lost()
     }
 
-    /// Returns the number of writes that have been [lost](Kv::lost) since the start or were restored then, forgotten ones included.
+    /// Returns the number of writes that this process has [lost](Kv::lost) or restored as lost, forgotten ones included.
     pub fn lost_total(&self) -> u64 {
         self.table().lost_total()
     }

@@ -189,8 +189,8 @@ impl KvModel {
         }
     }
 
-    /// Checks that each write persisted by one of `members` is present at all of them, was overwritten by a later write, or was saved
-    /// as lost in a merge (K2). Applies after the fault-free phase.
+    /// Checks that each write persisted by one of `members` is present at all of them, was overwritten by a later write, or was
+    /// saved as lost in a merge (K2). Applies after the fault-free phase.
     pub(super) fn check_durable(&self, members: &[(u32, &Kv)]) -> Result<(), (u32, String)> {
         for write in self.durable.iter().filter(|write| members.iter().any(|member| write.disks.contains(&member.0))) {
             let is_merged_away = |key| members.iter().any(|(_, kv)| self.is_merged_away(write, key, kv));
