@@ -16,6 +16,7 @@ use crate::case::Case;
 use crate::{shrink, swarm};
 use bruit_sim::runner;
 pub(crate) use run::Run;
+use std::any::Any;
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
@@ -73,11 +74,12 @@ impl Report {
 /// Runs a case and checks its invariants. A panic is reported as a violation.
 pub fn verify(case: &Case) -> Verdict {
     let result = with_mutant(case, || catch_unwind(AssertUnwindSafe(|| Run::new(case).run_to_end())));
-    result.unwrap_or_else(|panic| {
-        let text = panic.downcast_ref::<String>().cloned();
-        let message = text.or_else(|| panic.downcast_ref::<&str>().map(ToString::to_string)).unwrap_or_default();
-        Verdict::panicked(message)
-    })
+    result.unwrap_or_else(|panic| Verdict::panicked(panic_message(&*panic)))
+}
+
+pub(crate) fn panic_message(panic: &dyn Any) -> String {
+    let text = panic.downcast_ref::<String>().cloned();
+    text.or_else(|| panic.downcast_ref::<&str>().map(ToString::to_string)).unwrap_or_default()
 }
 
 /// Calls `run` with the mutant of `case` enabled, if it has one.

@@ -20,7 +20,7 @@ use crate::sort_by_key;
 use crate::wheel::{Entry, Wheel};
 use bottleneck::Bottleneck;
 use bruit_node::{Node, Now};
-use bruit_proto::{Context, PeerId, Protocol, Rng, Wire, mix};
+use bruit_proto::{Context, PeerId, Protocol, Rng, Time, Wire, mix};
 use host::Host;
 use net::Input;
 use slow::Slow;
@@ -173,6 +173,11 @@ where
     /// Returns the virtual time since the world was created.
     pub fn now(&self) -> Duration {
         Duration::from_micros(self.shared.now)
+    }
+
+    /// Returns the monotonic time of the process on host `i`.
+    pub fn monotonic(&self, i: u32) -> Time {
+        self.hosts[i as usize].clock.read(self.shared.now).mono
     }
 
     /// Returns `true` if host `i` has a process, even a paused one.

@@ -1,5 +1,7 @@
 //! `bruit lab check` and `bruit lab replay`: checks the invariants of simulated nodes, and replays failing cases.
 
+mod lifecycle;
+
 use crate::cli::{CheckOptions, Format, ReplayOptions};
 use crate::lab::sweep::{self, table};
 use crate::output::{self, progress};
@@ -18,8 +20,10 @@ const SHRINK_ATTEMPTS: u32 = 300;
 
 /// Runs `lab check`.
 pub(crate) fn run(options: &CheckOptions, format: Format) -> Result<ExitCode> {
-    if options.mutants {
-        return mutants(options, format);
+    match (&options.lifecycle, options.mutants) {
+        (Some(selection), false) => return Ok(lifecycle::run(selection, options.seed, format)),
+        (_, true) => return mutants(options, format),
+        (None, false) => {}
     }
     let bar = progress(options.seeds.into(), "cases");
     let setup = check::Options {
@@ -97,11 +101,14 @@ fn mutants(options: &CheckOptions, format: Format) -> Result<ExitCode> {
     /// Each mutant must be caught within this many cases.
     const MAX_CASES: u64 = 500;
 
+    // A mutant may panic, which is reported with its outcome.
+    std::panic::set_hook(Box::new(|_| {}));
+    if let Some(selection) = &options.lifecycle {
+        return lifecycle::mutants(selection, options.seed, format);
+    }
     let bar = progress(ALL.len() as u64, "mutants");
     // The cases are not saved, so they are not minimised.
     let setup = Options { seeds: MAX_CASES, first_seed: options.seed, threads: output::threads(), effort: 0 };
-    // A mutant may panic. That counts as being caught, and is reported with its outcome.
-    std::panic::set_hook(Box::new(|_| {}));
     let show = |Outcome { mutant, cases, caught }: &Outcome| {
         let violation = caught.as_ref().map(|(_, violation)| violation.to_string());
         match format {

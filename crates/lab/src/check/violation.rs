@@ -45,6 +45,15 @@ invariants! {
     K5: "every value that a node stores was written, and no two writes have the same version",
     K6: "a node stores no more keys than were written, and its pending state is bounded",
     L1: "the accusers of a suspicion are distinct members, and the suspect is not among them",
+    N1: "starting a node never destroys data: it creates no second database, an established database keeps its values, and \
+         what a merge discards is saved",
+    N2: "no false answer: a node reports no key, instance, ring owner or member of its cluster as absent, unless it marks the \
+         answer as stale",
+    N3: "no needless refusal: a node keeps serving when others start, and nodes that have the data and reach each other become \
+         ready",
+    N4: "a ready node serves every feature, has caught up, and its peers have its services",
+    N5: "a node that is not ready names a remedy, and the remedy ends the wait",
+    N6: "a leave hands the node's writes over or reports that it failed, and fails only if no replica is reachable",
     O1: "with partial membership, the overlay is connected and every neighbour link is symmetric",
     R1: "nodes with the same set of owners compute the same ring",
     R2: "after the faults, all nodes have the same ring, and exactly one running owner serves each slot",

@@ -15,6 +15,7 @@ mod epidemics;
 mod experiment;
 mod group;
 mod horizon;
+mod lifecycle;
 mod miss;
 mod multicast;
 mod mutants;

@@ -241,6 +241,13 @@ pub(crate) struct CheckOptions {
     /// Check the hash ring: nodes join and leave it, and forward requests.
     #[arg(long, conflicts_with_all = ["mutants", "partial"])]
     pub(crate) ring: bool,
+    /// Check how nodes start, stop and return, in enumerated scenarios instead of random cases.
+    ///
+    /// SCENARIOS is `pairs` for a sample with every pair of factors, `all` for the whole campaign, or the identifier of one
+    /// scenario, whose timeline is printed. `--seed` varies the timing.
+    #[arg(long, value_name = "SCENARIOS", num_args = 0..=1, default_missing_value = "pairs")]
+    #[arg(conflicts_with_all = ["seeds", "partial", "ring"])]
+    pub(crate) lifecycle: Option<bruit_lab::lifecycle::Selection>,
     /// Inject known bugs one at a time, and verify that each is caught. Requires the build feature `mutants`.
     #[arg(long)]
     pub(crate) mutants: bool,

@@ -1,0 +1,120 @@
+//! The invariants that must hold once the nodes have had time after a change.
+
+use super::clients::healthy_instance;
+use super::script::{Run, Step};
+use super::truth::Truth;
+use super::writes::Write;
+use crate::check::Invariant::{N1, N2, N3};
+use crate::cluster::id;
+
+impl Truth<'_> {
+    /// Returns the nodes without a network fault on the side of a node.
+    fn healthy_side(&self, node: u32) -> impl Iterator<Item = u32> + Clone {
+        self.side(node).filter(|other| !self.is_faulty(*other))
+    }
+
+    /// Returns whether a node has a database, and enough of its members to know that it is not the one that is cut off.
+    fn can_vouch(&self, node: u32) -> bool {
+        let members = &self.host(node).members;
+        let has_database = !self.process(node).is_blank() || self.is_in_service(node);
+        let has_company = members.iter().any(|member| self.healthy_side(node).any(|other| other == *member));
+        let has_lost_only_peer = self.scenario.hosts() == 2 && self.process(node).is_blank();
+        has_database && (has_company || members.is_empty() || has_lost_only_peer)
+    }
+
+    /// Returns whether a node has everything that it needs to become ready without the operator.
+    fn must_be_ready(&self, node: u32) -> bool {
+        let side = self.healthy_side(node);
+        let can_found = |founder: u32| {
+            let is_healthy = |seed: &u32| !self.is_faulty(*seed);
+            self.looks_like_first_start(founder)
+                && self.seeds(founder).is_some_and(|seeds| seeds.iter().all(is_healthy))
+                && side.clone().count() >= self.process(founder).bootstrap_expect as usize
+        };
+        !self.is_faulty(node) && side.clone().any(|other| self.can_vouch(other) || can_found(other))
+    }
+}
+
+impl Run<'_> {
+    pub(super) fn check_at_rest(&self) -> Step {
+        for node in self.truth.running() {
+            let is_ready = self.clients[node as usize].answers.is_ready;
+            if !is_ready && self.truth.must_be_ready(node) {
+                return Err(self.violation(N3, node, format!("is not ready: {}", self.hosts.cause(node))));
+            }
+            self.check_catalog_is_current(node)?;
+            if is_ready && !self.truth.is_faulty(node) {
+                self.check_replica_is_current(node)?;
+                self.check_ring_is_current(node)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn check_catalog_is_current(&self, node: u32) -> Step {
+        let answers = &self.clients[node as usize].answers;
+        let Some(catalog) = &answers.catalog else { return Ok(()) };
+        if catalog.is_stale() {
+            if self.truth.fault.is_none() && self.truth.must_be_ready(node) {
+                return Err(self.violation(N3, node, "marks its services as stale in a working network".into()));
+            }
+            return Ok(());
+        }
+        for member in 0..self.scenario.hosts() {
+            let is_reachable = member == node || self.truth.contact_since(node, member).is_some();
+            let listed = healthy_instance(catalog, member).map(|instance| instance.port());
+            let actual = self.truth.host(member).process.as_ref().map(|process| process.port);
+            if listed != actual && (listed.is_some() || (is_reachable && self.truth.is_in_service(member))) {
+                let message = format!("lists the port of n{member} as {listed:?} instead of {actual:?}, and not as stale");
+                return Err(self.violation(N2, node, message));
+            }
+        }
+        Ok(())
+    }
+
+    fn check_ring_is_current(&self, node: u32) -> Step {
+        let ring = self.clients[node as usize].answers.ring.as_deref().unwrap_or_default();
+        let is_ready = |member: &u32| self.clients[*member as usize].answers.is_ready;
+        match self.truth.healthy_side(node).filter(is_ready).find(|member| !ring.contains(&id(*member))) {
+            Some(member) => Err(self.violation(N2, node, format!("has a ring without n{member}"))),
+            None => Ok(()),
+        }
+    }
+
+    /// Checks that a node has every write that a reachable node has had, and that the values which lost a merge are saved.
+    fn check_replica_is_current(&self, node: u32) -> Step {
+        let table = self.hosts.kv(node).table();
+        let sources = self.truth.healthy_side(node).filter(|source| self.clients[*source as usize].answers.is_ready);
+        let has_second_database = sources.clone().any(|source| self.truth.process(source).has_second_database);
+        if has_second_database && sources.clone().any(|source| self.hosts.has_conflicting_database(source)) {
+            return Ok(());
+        }
+        for source in sources {
+            for &write in &self.truth.host(source).writes {
+                let is_superseded = match write {
+                    Write::Obsolete => Write::Delete.is_in(table),
+                    Write::Original | Write::Rival(_) if self.truth.is_merged_by_operator => true,
+                    Write::Rival(_) => self.is_saved(write) || self.has_concurrent_rival(node, write),
+                    _ => false,
+                };
+                if !is_superseded && !write.is_in(table) {
+                    return Err(self.violation(N1, node, format!("lacks the write {write:?}, which n{source} had")));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn is_saved(&self, write: Write) -> bool {
+        self.truth.running().any(|node| self.hosts.has_saved(node, write))
+    }
+
+    /// Returns whether another create-only put of the key went to the same database. They are conditional only on their own
+    /// node, so the later one wins.
+    fn has_concurrent_rival(&self, node: u32, write: Write) -> bool {
+        let database = |write: &Write| self.hosts.database_of(*write);
+        let table = self.hosts.kv(node).table();
+        let mut rivals = self.truth.writes.iter().filter(|other| matches!(other, Write::Rival(_)) && **other != write);
+        rivals.any(|other| database(other) == database(&write) && (other.is_in(table) || self.is_saved(*other)))
+    }
+}

@@ -1,0 +1,293 @@
+//! The clients, which probe every running node, and the invariants that each answer must satisfy.
+
+use super::excuses::Excuse;
+use super::hosts::{Answers, SERVICE};
+use super::script::{Run, Step};
+use super::writes::Write;
+use crate::check::Invariant::{self, N1, N2, N3, N4};
+use crate::cluster::{id, name};
+use bruit_stacks::events::{Covered, EventId};
+use bruit_stacks::query::QueryId;
+use bruit_stacks::service::{Catalog, Instance};
+use std::time::Duration;
+
+/// An instance that is missing within this time of its node's becoming ready shows that the node was ready too early.
+const JUST_READY: Duration = Duration::from_millis(200);
+/// The interval at which a refused query is repeated.
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The client of one process.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Client {
+    pub(super) answers: Answers,
+    has_had_catalog: bool,
+    has_read: bool,
+    /// The checksum of the replica when its writes were last listed, and the number of writes that had been made.
+    listed: Option<(u64, usize)>,
+    /// The live members of the node and the nodes in service when it last accepted a query. Only a change of either can change
+    /// the outcome, and queries are the most expensive probes.
+    asked: Option<(Vec<u32>, Vec<u32>)>,
+    retry_at: Duration,
+    /// The queries in progress, each with a member that it should have addressed.
+    queries: Vec<(QueryId, Option<u32>)>,
+    /// The events that did not address a member, each with that member and the addressed ones.
+    incomplete_events: Vec<(EventId, u32, Vec<u32>)>,
+    has_query_succeeded: bool,
+    summary: String,
+}
+
+/// Returns the instance on `node`, if the catalog lists it as healthy.
+pub(super) fn healthy_instance(catalog: &Catalog, node: u32) -> Option<&Instance> {
+    let name = name(node);
+    catalog.instances(SERVICE).iter().find(|instance| instance.node() == name && instance.is_healthy())
+}
+
+impl Run<'_> {
+    /// Makes the writes on a node in one batch. Returns whether it accepted them.
+    pub(super) fn write(&mut self, node: u32, writes: &[Write]) -> bool {
+        let is_accepted = self.hosts.write(node, writes);
+        if is_accepted {
+            self.truth.writes.extend(writes);
+            self.truth.host_mut(node).writes.extend(writes);
+        }
+        self.log(|| format!("n{node} {} {writes:?}", if is_accepted { "accepts" } else { "refuses" }));
+        is_accepted
+    }
+
+    pub(super) fn probe_all(&mut self) -> Step {
+        let nodes: Vec<u32> = self.truth.running().collect();
+        let now = self.now();
+        for &node in &nodes {
+            let answers = self.hosts.answers(node);
+            if answers.is_ready {
+                self.truth.process_mut(node).ready_since.get_or_insert(now);
+            }
+            self.clients[node as usize].answers = answers;
+            self.log_answers(node);
+        }
+        for &node in &nodes {
+            self.list_writes(node)?;
+            self.check_store(node)?;
+        }
+        for &node in &nodes {
+            self.check_readiness(node)?;
+            self.check_catalog(node)?;
+            self.check_ring(node)?;
+            self.address_all_members(node);
+            self.check_events(node)?;
+        }
+        for &node in &nodes {
+            self.truth.add_members(node);
+        }
+        self.check_queries()
+    }
+
+    fn log_answers(&mut self, node: u32) {
+        if self.timeline.is_some() {
+            let summary = self.hosts.describe(node, &self.clients[node as usize].answers);
+            if summary != self.clients[node as usize].summary {
+                self.log(|| format!("  n{node}: {summary}"));
+                self.clients[node as usize].summary = summary;
+            }
+        }
+    }
+
+    /// Passes if there is an excuse, and records it.
+    pub(super) fn excuse(&mut self, excuse: Option<Excuse>, invariant: Invariant, node: u32, what: impl Fn() -> String) -> Step {
+        let Some(excuse) = excuse else { return Err(self.violation(invariant, node, what())) };
+        if self.excuses.insert(excuse) {
+            self.log(|| format!("  n{node} {}; excused: {}", what(), excuse.name()));
+        }
+        Ok(())
+    }
+
+    /// Updates the writes that a replica holds, and checks that it has lost none.
+    fn list_writes(&mut self, node: u32) -> Step {
+        let table = self.hosts.kv(node).table();
+        let listed = Some((table.checksum(), self.truth.writes.len()));
+        if std::mem::replace(&mut self.clients[node as usize].listed, listed) == listed {
+            return Ok(());
+        }
+        let held: Vec<Write> = self.truth.writes.iter().copied().filter(|write| write.is_in(table)).collect();
+        // A merge takes the entries of the younger database out of the table for a while.
+        let is_kept = |write: &Write| held.contains(write) || table.held_version(&write.key()).is_some();
+        let lost = self.truth.host(node).writes.iter().copied().find(|write| write.is_final() && !is_kept(write));
+        self.truth.host_mut(node).writes.extend(held);
+        let Some(lost) = lost else { return Ok(()) };
+        let excuse = (self.truth.is_merged_by_operator && lost == Write::Original).then_some(Excuse::Override);
+        self.excuse(excuse, N1, node, || format!("has lost the write {lost:?}"))
+    }
+
+    fn check_store(&mut self, node: u32) -> Step {
+        let client = &mut self.clients[node as usize];
+        let Answers { is_ready, has_shared_key, .. } = client.answers;
+        let Some(has_shared_key) = has_shared_key else {
+            if std::mem::take(&mut client.has_read) {
+                let excuse = self.truth.excuse_interruption(node, self.now());
+                return self.excuse(excuse, N3, node, || "no longer serves reads".into());
+            }
+            return Ok(());
+        };
+        client.has_read = true;
+        if self.truth.writes.is_empty() || self.truth.process(node).has_second_database {
+            return Ok(());
+        }
+        if !self.truth.holds(node, Write::Original) {
+            let excuse = self.truth.excuse_second_database(node);
+            self.truth.process_mut(node).has_second_database = true;
+            // Some second databases stay empty, because those are merged differently.
+            let writes_key = !has_shared_key && (excuse.is_none() || self.rng.below(4) > 0);
+            if writes_key && self.write(node, &[Write::Rival(node), Write::Unrivalled(node)]) {
+                return self.excuse(excuse, N1, node, || "accepts a create-only put of a key that its cluster has".into());
+            }
+            return self.excuse(excuse, N2, node, || "serves a database without its cluster's keys".into());
+        }
+        for write in [Write::Delete, Write::Recent] {
+            if self.truth.writes.contains(&write) && !self.truth.holds(node, write) {
+                let invariant = if is_ready { N4 } else { N2 };
+                let excuse = self.truth.excuse_outdated(node, write, is_ready);
+                self.excuse(excuse, invariant, node, || format!("serves reads without the write {write:?}"))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn check_readiness(&self, node: u32) -> Step {
+        let answers = &self.clients[node as usize].answers;
+        let features = [
+            ("reads", answers.has_shared_key.is_some()),
+            ("writes", answers.accepts_writes),
+            ("services", answers.catalog.is_some()),
+            ("the ring", answers.ring.is_some()),
+            // While a member is missing, that is the true outcome of such a request.
+            ("requests to all members", answers.reaches_all_members || self.truth.is_member_missing(node, self.now())),
+        ];
+        match features.iter().find(|(_, is_served)| answers.is_ready && !is_served) {
+            Some((feature, _)) => Err(self.violation(N4, node, format!("is ready, but refuses {feature}"))),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns the other nodes in service.
+    fn expected_members(&self, node: u32) -> Vec<u32> {
+        self.truth.running().filter(|other| *other != node && self.truth.is_in_service(*other)).collect()
+    }
+
+    fn check_catalog(&mut self, node: u32) -> Step {
+        let client = &mut self.clients[node as usize];
+        let Some(catalog) = client.answers.catalog.clone() else {
+            if std::mem::take(&mut client.has_had_catalog) && self.truth.process(node).leaving_since.is_none() {
+                let excuse = self.truth.excuse_interruption(node, self.now());
+                return self.excuse(excuse, N3, node, || "no longer lists services".into());
+            }
+            return Ok(());
+        };
+        let is_first = !std::mem::replace(&mut client.has_had_catalog, true);
+        if catalog.is_stale() {
+            return Ok(());
+        }
+        for member in self.expected_members(node) {
+            let process = self.truth.process(member);
+            let is_just_ready = !is_first && process.ready_since.is_some_and(|since| self.now() < since + JUST_READY);
+            // Later changes of the port take time to spread.
+            if healthy_instance(&catalog, member).is_some_and(|instance| !is_just_ready || instance.port() == process.port) {
+                continue;
+            }
+            let excuse = self.truth.excuse_omission(node, member, self.now());
+            if is_just_ready {
+                self.excuse(excuse, N4, member, || format!("is ready, but n{node} does not list its instance"))?;
+            } else {
+                self.excuse(excuse, N2, node, || format!("lists no healthy instance on n{member}"))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// A new owner takes time to spread, so this checks only that a node's ring has the owners that were there before the node.
+    fn check_ring(&mut self, node: u32) -> Step {
+        let started = self.truth.process(node).started;
+        let answers = &self.clients[node as usize].answers;
+        let Some(ring) = answers.ring.clone().filter(|_| answers.is_ring_synced || answers.is_ready) else { return Ok(()) };
+        for member in self.expected_members(node) {
+            if self.truth.process(member).ready_since.is_some_and(|since| since < started) && !ring.contains(&id(member)) {
+                let excuse = self.truth.excuse_omission(node, member, self.now());
+                self.excuse(excuse, N2, node, || format!("has a ring without n{member}"))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns a node in service that is not among `addressed`, unless that is excused.
+    fn omitted(&mut self, node: u32, addressed: &[u32]) -> Option<u32> {
+        for member in self.expected_members(node).into_iter().filter(|member| !addressed.contains(member)) {
+            let Some(excuse) = self.truth.excuse_omission(node, member, self.now()) else { return Some(member) };
+            self.excuses.insert(excuse);
+        }
+        None
+    }
+
+    /// Sends a query to all members, and an event that waits for all of them.
+    fn address_all_members(&mut self, node: u32) {
+        let now = self.now();
+        let client = &self.clients[node as usize];
+        if now < client.retry_at && !client.answers.reaches_all_members {
+            return;
+        }
+        let live = self.hosts.live_members(node);
+        let situation = Some((live.clone(), self.expected_members(node)));
+        if client.asked == situation {
+            return;
+        }
+        if let Some(event) = self.hosts.send_event(node)
+            && let Some(omitted) = self.omitted(node, &live)
+        {
+            self.clients[node as usize].incomplete_events.push((event, omitted, live));
+        }
+        let Some((query, addressed)) = self.hosts.ask(node) else {
+            self.clients[node as usize].retry_at = now + RETRY_INTERVAL;
+            return;
+        };
+        let omitted = self.omitted(node, &addressed);
+        let client = &mut self.clients[node as usize];
+        client.asked = situation;
+        client.queries.push((query, omitted));
+    }
+
+    fn check_events(&self, node: u32) -> Step {
+        for (event, omitted, addressed) in &self.clients[node as usize].incomplete_events {
+            if let Some(Covered::Named(covered)) = self.hosts.world.protocol(node).events().covered(*event)
+                && addressed.iter().all(|member| covered.contains(&id(*member)))
+            {
+                return Err(self.violation(N2, node, format!("reports that all members have an event, without n{omitted}")));
+            }
+        }
+        Ok(())
+    }
+
+    fn check_queries(&mut self) -> Step {
+        for (node, query, has_succeeded) in self.hosts.finished_queries() {
+            let client = &mut self.clients[node as usize];
+            let Some(index) = client.queries.iter().position(|(id, _)| *id == query) else { continue };
+            client.has_query_succeeded |= has_succeeded;
+            if let (_, Some(omitted)) = client.queries.remove(index)
+                && has_succeeded
+            {
+                return Err(self.violation(N2, node, format!("reports that all members answered a query, without n{omitted}")));
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that a query to all members succeeds on every node, at the end of a scenario.
+    pub(super) fn ask_all_members(&mut self) -> Step {
+        for client in &mut self.clients {
+            client.asked = None;
+            client.queries.clear();
+            client.has_query_succeeded = false;
+        }
+        self.eventually(|run| match run.truth.running().find(|node| !run.clients[*node as usize].has_query_succeeded) {
+            Some(node) => Err(run.violation(N3, node, "fails a query to all members in a repaired cluster".into())),
+            None => Ok(()),
+        })
+    }
+}

@@ -1,0 +1,127 @@
+//! The situations that a node cannot tell from another one, in which its answer would be right. Nothing else excuses an answer.
+//!
+//! `docs/simulator.md` has the same list.
+
+use super::scenario::Storage;
+use super::truth::Truth;
+use super::writes::Write;
+use std::time::Duration;
+
+/// How long nodes that served apart may take to notice each other. They call absent members and seeds every few seconds.
+const REUNION_TIME: Duration = Duration::from_secs(10);
+
+/// A reason for which a wrong answer is no violation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Excuse {
+    /// Nodes without data reach all their seeds, as many nodes as they expect, and no node that has the data.
+    FirstStart,
+    /// The operator has told a node to proceed without its cluster, or to merge two databases.
+    Override,
+    /// A replica was restored from a backup, or copied from such a replica, and has not reached one with the later writes.
+    OldCopy,
+    /// A member is unreachable, and another node confirms that or it was the only peer.
+    PartitionSide,
+    /// A member is unreachable, and joined or returned without this node's knowledge.
+    UnknownMember,
+    /// Nodes that served apart have been in contact for less than ten seconds.
+    Reunion,
+    /// A node leaves as the last member, or as the last live one with writes on its disk that the others had before they left.
+    LastReplica,
+}
+
+impl Excuse {
+    /// Returns the name in the manual and in JSON output.
+    pub fn name(self) -> &'static str {
+        match self {
+            Excuse::FirstStart => "first-start",
+            Excuse::Override => "override",
+            Excuse::OldCopy => "old-copy",
+            Excuse::PartitionSide => "partition-side",
+            Excuse::UnknownMember => "unknown-member",
+            Excuse::Reunion => "reunion",
+            Excuse::LastReplica => "last-replica",
+        }
+    }
+}
+
+impl Truth<'_> {
+    /// Returns whether nothing that a node can observe distinguishes its situation from the first start of a cluster.
+    pub(super) fn looks_like_first_start(&self, node: u32) -> bool {
+        let side = self.side(node);
+        let reaches = |seed: &u32| side.clone().any(|other| other == *seed);
+        side.clone().all(|other| self.process(other).is_blank() && !self.holds(other, Write::Original))
+            && self.seeds(node).is_some_and(|seeds| seeds.iter().all(reaches))
+            && side.clone().count() >= self.process(node).bootstrap_expect as usize
+    }
+
+    /// Excuses a node that begins to serve a database other than the established one.
+    pub(super) fn excuse_second_database(&self, node: u32) -> Option<Excuse> {
+        let mut side = self.side(node);
+        if !self.process(node).is_blank() || self.holds(node, Write::Original) {
+            None
+        } else if side.clone().any(|other| self.process(other).is_overridden) {
+            Some(Excuse::Override)
+        } else {
+            // A node may also copy the database of a peer that was excused.
+            let is_founder = |other| self.looks_like_first_start(other) || self.process(other).has_second_database;
+            side.any(is_founder).then_some(Excuse::FirstStart)
+        }
+    }
+
+    /// Excuses a node that serves the established database without a write that all founders had.
+    pub(super) fn excuse_outdated(&self, node: u32, write: Write, is_ready: bool) -> Option<Excuse> {
+        let is_old = |other: u32| self.process(other).storage == Storage::OldCopy;
+        let could_catch_up = |other: u32| {
+            self.holds(other, write)
+                && !self.process(other).is_blank()
+                && self.contact_since(node, other) == Some(self.process(node).started)
+        };
+        let has_old_source = self.running().any(|other| other != node && is_old(other));
+        let is_own_copy = is_old(node) && !(is_ready && self.contacts(node).any(could_catch_up));
+        (has_old_source || is_own_copy).then_some(Excuse::OldCopy)
+    }
+
+    /// Excuses a node whose answer about the cluster lacks `member`, which is in service.
+    pub(super) fn excuse_omission(&self, node: u32, member: u32, now: Duration) -> Option<Excuse> {
+        let pair = [self.process(node), self.process(member)];
+        if let Some(since) = self.contact_since(node, member) {
+            let is_ready_before = pair.iter().all(|process| process.ready_since.is_some_and(|ready| ready <= since));
+            let served_apart =
+                is_ready_before || pair.iter().any(|process| process.has_second_database && process.started < since);
+            return (served_apart && now < since + REUNION_TIME).then_some(Excuse::Reunion);
+        }
+        let host = self.host(node);
+        let was_only_peer = host.members.len() == 1 && self.process(node).is_blank();
+        if self.process(node).is_overridden {
+            Some(Excuse::Override)
+        } else if !host.members.contains(&member) {
+            Some(Excuse::UnknownMember)
+        } else {
+            (host.has_had_witness || was_only_peer).then_some(Excuse::PartitionSide)
+        }
+    }
+
+    /// Excuses a node that stops serving because it merges with the cluster that it had taken for absent.
+    pub(super) fn excuse_interruption(&self, node: u32, now: Duration) -> Option<Excuse> {
+        let process = self.process(node);
+        let is_new = |since: Duration| process.ready_since.is_some_and(|ready| ready <= since) && now < since + REUNION_TIME;
+        let has_database = |other: u32| !self.process(other).is_blank() || self.is_in_service(other);
+        let merges = self.contacts(node).any(|other| has_database(other) && self.contact_since(node, other).is_some_and(is_new));
+        (process.has_second_database && merges).then_some(Excuse::Reunion)
+    }
+
+    /// Excuses a node that leaves successfully although no other replica has one of its writes.
+    pub(super) fn excuse_lost_write(&self, node: u32, write: Write) -> Option<Excuse> {
+        let is_leaving = |other: u32| self.contact_since(node, other).is_some() && self.process(other).leaving_since.is_some();
+        let is_last_member = self.host(node).members.iter().all(|member| is_leaving(*member));
+        let was_replicated = (0..self.scenario.size()).any(|other| other != node && self.holds(other, write));
+        let keeps_last_disk = self.contacts(node).all(is_leaving) && self.scenario.has_disk(node) && was_replicated;
+        (is_last_member || keeps_last_disk).then_some(Excuse::LastReplica)
+    }
+
+    /// Returns whether a request to all members of a node cannot succeed now, or could not a moment ago.
+    pub(super) fn is_member_missing(&self, node: u32, now: Duration) -> bool {
+        let is_missing = |member: &u32| self.contact_since(node, *member).is_none_or(|since| now < since + REUNION_TIME);
+        self.host(node).members.iter().any(is_missing)
+    }
+}

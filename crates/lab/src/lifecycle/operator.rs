@@ -1,0 +1,162 @@
+//! The operator, who reads only what a node waits for and does what that names, and the invariant N5.
+
+use super::scenario::{Return, SeedList, Stop};
+use super::script::{Run, Step};
+use super::truth::Process;
+use crate::check::Invariant::N5;
+use crate::cluster::{id, name};
+use bruit_kv::{Awaiting, SyncState};
+use bruit_stacks::lifecycle::Wait;
+use bruit_stacks::swim::Status;
+use std::time::Duration;
+
+/// The number of remedies after which every node must be ready: three for each of four nodes.
+const MAX_REMEDIES: u32 = 12;
+/// How long the operator watches a wait before acting on it. Listening for a cluster and creating a database take less.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+/// What a node reports.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Complaint {
+    Lifecycle(Wait),
+    Store(Awaiting),
+    /// A member has an independently created database.
+    Conflict,
+    /// The node is not ready for another reason.
+    Other,
+}
+
+/// What the message of a complaint advises.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Remedy {
+    /// Restart the node without the seeds that are missing.
+    DropSeeds,
+    /// Restart the node with this `bootstrap_expect`.
+    Expect(u32),
+    /// Remove the missing members.
+    ForceLeave,
+    /// `kv merge --yes`.
+    Merge,
+}
+
+impl Complaint {
+    fn remedy(self) -> Option<Remedy> {
+        match self {
+            Complaint::Lifecycle(Wait::Lookup | Wait::Seeds) => Some(Remedy::DropSeeds),
+            Complaint::Lifecycle(Wait::Nodes { met, .. }) => Some(Remedy::Expect(met)),
+            Complaint::Lifecycle(Wait::Members) | Complaint::Store(Awaiting::FailedMembers) => Some(Remedy::ForceLeave),
+            Complaint::Store(Awaiting::Donor) | Complaint::Conflict => Some(Remedy::Merge),
+            _ => None,
+        }
+    }
+}
+
+impl Run<'_> {
+    fn complaint(&self, node: u32) -> Option<Complaint> {
+        let kv = self.hosts.kv(node);
+        if let Some(wait) = self.hosts.world.protocol(node).lifecycle().status().wait {
+            Some(Complaint::Lifecycle(wait))
+        } else if self.clients[node as usize].answers.is_ready {
+            self.hosts.has_conflicting_database(node).then_some(Complaint::Conflict)
+        } else if kv.state() == SyncState::Synced {
+            Some(Complaint::Other)
+        } else {
+            Some(kv.sync_status(self.hosts.world.monotonic(node)).awaiting.map_or(Complaint::Other, Complaint::Store))
+        }
+    }
+
+    /// Returns the complaints that the operator attends to. A node with a blocked transport needs its network repaired, and so
+    /// may the nodes that depend on it.
+    fn complaints(&self) -> Vec<(u32, Complaint)> {
+        let is_blocked =
+            |node: u32| self.truth.contacts(node).any(|other| self.truth.is_faulty(other) || self.truth.is_faulty(node));
+        let complaints = self.truth.running().filter_map(|node| Some((node, self.complaint(node)?)));
+        complaints.filter(|(node, _)| !is_blocked(*node)).collect()
+    }
+
+    /// Follows the nodes' advice until none waits.
+    pub(super) fn end_all_waits(&mut self) -> Step {
+        for _ in 0..MAX_REMEDIES {
+            let end = self.now() + PATIENCE;
+            while self.now() < end && !self.complaints().is_empty() {
+                self.step()?;
+            }
+            let complaints = self.complaints();
+            let Some(&(node, complaint)) = complaints.iter().find(|(_, it)| it.remedy().is_some()).or(complaints.first()) else {
+                return self.come_to_rest(Duration::ZERO);
+            };
+            if let Some(remedy) = complaint.remedy() {
+                self.apply(node, complaint, remedy);
+            }
+            self.eventually(|run| {
+                let message = match complaint.remedy() {
+                    _ if run.complaint(node) != Some(complaint) => return Ok(()),
+                    Some(remedy) => format!("still reports {complaint:?} after the remedy {remedy:?}"),
+                    None => format!("names no remedy: {}", run.hosts.cause(node)),
+                };
+                Err(run.violation(N5, node, message))
+            })?;
+        }
+        let Some(&(node, complaint)) = self.complaints().first() else { return Ok(()) };
+        Err(self.violation(N5, node, format!("reports {complaint:?} after {MAX_REMEDIES} remedies")))
+    }
+
+    fn apply(&mut self, node: u32, complaint: Complaint, remedy: Remedy) {
+        self.record_change(|| format!("n{node} reports {complaint:?}, and the operator applies {remedy:?}"));
+        let process = self.truth.process(node).clone();
+        match remedy {
+            Remedy::DropSeeds => {
+                let missing: Vec<_> = self.hosts.world.protocol(node).lifecycle().missing_seeds().collect();
+                let mut seeds = self.truth.seeds(node).filter(|_| self.scenario.seeds != SeedList::Name).unwrap_or_default();
+                seeds.retain(|seed| !missing.contains(&self.hosts.world.address(*seed)));
+                self.restart(node, Process { edited_seeds: Some(seeds), ..process });
+            }
+            Remedy::Expect(bootstrap_expect) => self.restart(node, Process { bootstrap_expect, ..process }),
+            Remedy::ForceLeave => {
+                let swim = self.hosts.world.protocol(node).swim();
+                let is_dead = |other: &u32| swim.member(id(*other)).is_some_and(|member| member.status == Status::Dead);
+                for member in (0..self.scenario.hosts()).filter(is_dead).collect::<Vec<_>>() {
+                    self.force_leave(node, member);
+                }
+            }
+            Remedy::Merge => {
+                if complaint == Complaint::Conflict {
+                    self.truth.is_merged_by_operator = true;
+                } else {
+                    self.truth.process_mut(node).is_overridden = true;
+                }
+                self.hosts.world.command(node, |full, cx| full.merge_kv(cx));
+            }
+        }
+    }
+
+    /// Restarts a node with other settings.
+    fn restart(&mut self, node: u32, process: Process) {
+        self.stop(node, Stop::Kill);
+        if !self.scenario.has_disk(node) {
+            self.hosts.world.wipe(node);
+        }
+        self.spawn(node, process);
+    }
+
+    fn force_leave(&mut self, node: u32, member: u32) {
+        if self.hosts.world.command(node, |full, cx| full.force_leave(cx, &name(member), false)).is_ok() {
+            self.truth.remove_member(node, member);
+            self.record_change(|| format!("the operator removes n{member} on n{node}"));
+        }
+    }
+
+    /// Removes the founders that never return, on one of the running nodes.
+    pub(super) fn remove_lost(&mut self) -> Step {
+        let running: Vec<u32> = self.truth.running().collect();
+        if running.is_empty() {
+            return Ok(());
+        }
+        let node = running[self.rng.below(running.len() as u32) as usize];
+        for member in (0..self.scenario.size()).filter(|member| self.scenario.founders[*member as usize].returns == Return::Never)
+        {
+            self.force_leave(node, member);
+        }
+        self.come_to_rest(Duration::from_secs(1))
+    }
+}
