@@ -16,6 +16,10 @@ use std::collections::BTreeSet;
 /// How long a running node waits for the other lost members after one has returned. Dead members are pinged every two periods.
 const RETURN_TIME: Duration = Duration::from_secs(5);
 
+/// How long a returning node calls the stored members that the confirming member does not list, since that one may have started
+/// another cluster. It covers one call over each transport.
+const RECALL_TIME: Duration = Duration::from_millis(750);
+
 /// What a node has known of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Past {
@@ -97,6 +101,11 @@ impl Link {
 
     pub(super) fn knows_cluster(&self) -> bool {
         self.past != Past::New
+    }
+
+    /// Returns whether a returning node lacks members that it has stored.
+    pub(super) fn misses_stored_members(&self) -> bool {
+        self.past == Past::Returning && !self.lost.is_empty()
     }
 
     /// Notes that a cluster is running and knows of this node.
@@ -229,7 +238,7 @@ impl Lifecycle {
                 }
             }
         }
-        let deadlines = [self.link.listen_until, self.link.called_until];
+        let deadlines = [self.link.listen_until, self.link.called_until, self.link.started + RECALL_TIME];
         deadlines.into_iter().filter(|at| *at > cx.now && self.link.phase != Phase::Member).min()
     }
 
@@ -296,7 +305,8 @@ impl Lifecycle {
         }
         let standing = link.confirmation(swim).map(|witness| witness.standing);
         let has_everyone = link.lost.is_empty() && self.seeds.is_resolved() && !self.seeds.has_missing();
-        if standing == Some(Standing::Member) || (standing == Some(Standing::Unconfirmed) && has_everyone) {
+        let has_called_all = link.lost.is_empty() || now >= link.started + RECALL_TIME;
+        if (standing == Some(Standing::Member) && has_called_all) || (standing == Some(Standing::Unconfirmed) && has_everyone) {
             None
         } else if now < link.called_until {
             Some(Wait::Confirmation)

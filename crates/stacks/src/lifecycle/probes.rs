@@ -22,7 +22,7 @@ const ASK_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), ASK_INTERV
 const ASK_INTERVAL: Duration = Duration::from_secs(1);
 /// After this many probes without progress, a node also uses TCP, and starts a sync instead of leaving that to membership.
 const ESCALATION_THRESHOLD: u32 = 2;
-/// The deadline of a probe over TCP. At most [`MAX_CALLS`] + 17 are opened in that time.
+/// The deadline of a probe over TCP. At most twice [`MAX_CALLS`] + 17 are opened in that time.
 const STREAM_TIMEOUT: Duration = Duration::from_secs(1);
 /// The maximum number of peers that are told of a change. The others learn of it with their next probe.
 const MAX_ASKERS: usize = 1024;
@@ -47,6 +47,9 @@ pub(super) struct Probes {
     unanswered_by_seed: BTreeMap<PeerId, u32>,
     pub(super) next_call: Time,
     calls: usize,
+    /// The same for the calls to stored members.
+    next_recall: Time,
+    recalls: usize,
 }
 
 impl Probes {
@@ -90,6 +93,9 @@ impl Lifecycle {
                 self.link.on_called(cx.now);
             }
             if !swim.contains(peer) {
+                if token == 0 && self.has_lost(peer) {
+                    cx.notify(Request::Reconcile(peer));
+                }
                 self.on_seed_found(cx, swim, peer, token, standing);
                 continue;
             }
@@ -170,7 +176,25 @@ impl Lifecycle {
         if calls && cx.now >= self.probes.next_call {
             self.call_missing_seeds(cx, swim);
         }
-        earliest(asks.then_some(self.probes.next_ask), calls.then_some(self.probes.next_call))
+        let recalls = self.link.misses_stored_members();
+        if recalls && cx.now >= self.probes.next_recall {
+            self.call_stored_members(cx);
+        }
+        let next_call = earliest(calls.then_some(self.probes.next_call), recalls.then_some(self.probes.next_recall));
+        earliest(asks.then_some(self.probes.next_ask), next_call)
+    }
+
+    /// Calls the stored members that have not appeared. The join ends at the first that answers, and needs TCP, so it may miss
+    /// those that have carried on without this node.
+    fn call_stored_members(&mut self, cx: Cx<'_, '_>) {
+        self.probes.next_recall = cx.now + CALL_INTERVAL;
+        let count = self.link.lost.len();
+        let first = self.probes.recalls * MAX_CALLS % count;
+        self.probes.recalls += 1;
+        let uses_stream = self.probes.recalls.is_multiple_of(2);
+        for peer in self.link.lost.iter().cycle().skip(first).take(count.min(MAX_CALLS)) {
+            send(cx, *peer, Probe { token: 0, knows_cluster: true }, uses_stream);
+        }
     }
 
     /// Asks a peer whether it is a member. A new node asks its seeds, which also decide whether it may start a cluster.
