@@ -35,7 +35,7 @@ pub use space::{all_with_two_founders, covering};
 pub enum Selection {
     /// Every choice of values for any two factors, with two founders and with three.
     Pairs,
-    /// Every scenario with two founders, and every choice of values for any four factors with three.
+    /// [All combinations](all_with_two_founders) with two founders, and every choice of values for any four factors with three.
     All,
     /// One scenario.
     One(Scenario),

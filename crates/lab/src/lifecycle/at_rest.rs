@@ -8,16 +8,14 @@ use crate::check::Invariant::{N1, N2, N3};
 use crate::cluster::id;
 
 impl Truth<'_> {
-    /// Returns the nodes without a network fault on the side of a node.
-    fn healthy_side(&self, node: u32) -> impl Iterator<Item = u32> + Clone {
-        self.side(node).filter(|other| !self.is_faulty(*other))
-    }
-
     /// Returns whether a node has a database, and enough of its members to know that it is not the one that is cut off.
     fn can_vouch(&self, node: u32) -> bool {
         let members = &self.host(node).members;
-        let has_database = !self.process(node).is_blank() || self.is_in_service(node);
-        let has_company = members.iter().any(|member| self.healthy_side(node).any(|other| other == *member));
+        // A second database gives way to the established one, even if the transfer from a faulty node cannot end.
+        let must_yield = self.process(node).has_second_database
+            && self.contacts(node).any(|other| self.is_faulty(other) && !self.process(other).is_blank());
+        let has_database = (!self.process(node).is_blank() || self.is_in_service(node)) && !must_yield;
+        let has_company = members.iter().any(|member| self.healthy_side(node).contains(member));
         let has_lost_only_peer = self.scenario.hosts() == 2 && self.process(node).is_blank();
         has_database && (has_company || members.is_empty() || has_lost_only_peer)
     }
@@ -27,11 +25,11 @@ impl Truth<'_> {
         let side = self.healthy_side(node);
         let can_found = |founder: u32| {
             let is_healthy = |seed: &u32| !self.is_faulty(*seed);
-            self.looks_like_first_start(founder)
+            self.looks_like_first_start(founder, &self.side(founder).collect::<Vec<_>>())
                 && self.seeds(founder).is_some_and(|seeds| seeds.iter().all(is_healthy))
-                && side.clone().count() >= self.process(founder).bootstrap_expect as usize
+                && side.len() >= self.process(founder).bootstrap_expect as usize
         };
-        !self.is_faulty(node) && side.clone().any(|other| self.can_vouch(other) || can_found(other))
+        !self.is_faulty(node) && side.iter().any(|other| self.can_vouch(*other) || can_found(*other))
     }
 }
 
@@ -75,7 +73,7 @@ impl Run<'_> {
     fn check_ring_is_current(&self, node: u32) -> Step {
         let ring = self.clients[node as usize].answers.ring.as_deref().unwrap_or_default();
         let is_ready = |member: &u32| self.clients[*member as usize].answers.is_ready;
-        match self.truth.healthy_side(node).filter(is_ready).find(|member| !ring.contains(&id(*member))) {
+        match self.truth.healthy_side(node).into_iter().filter(is_ready).find(|member| !ring.contains(&id(*member))) {
             Some(member) => Err(self.violation(N2, node, format!("has a ring without n{member}"))),
             None => Ok(()),
         }
@@ -84,7 +82,7 @@ impl Run<'_> {
     /// Checks that a node has every write that a reachable node has had, and that the values which lost a merge are saved.
     fn check_replica_is_current(&self, node: u32) -> Step {
         let table = self.hosts.kv(node).table();
-        let sources = self.truth.healthy_side(node).filter(|source| self.clients[*source as usize].answers.is_ready);
+        let sources = self.truth.healthy_side(node).into_iter().filter(|source| self.clients[*source as usize].answers.is_ready);
         let has_second_database = sources.clone().any(|source| self.truth.process(source).has_second_database);
         if has_second_database && sources.clone().any(|source| self.hosts.has_conflicting_database(source)) {
             return Ok(());

@@ -24,9 +24,10 @@ pub(super) struct Client {
     has_read: bool,
     /// The checksum of the replica when its writes were last listed, and the number of writes that had been made.
     listed: Option<(u64, usize)>,
-    /// The live members of the node and the nodes in service when it last accepted a query. Only a change of either can change
-    /// the outcome, and queries are the most expensive probes.
+    /// The live members of the node and the nodes in service when it last accepted a query. Queries are the most expensive
+    /// probes, so one is sent after a restart, at the end, and in each new situation in which it could omit a node.
     asked: Option<(Vec<u32>, Vec<u32>)>,
+    must_ask: bool,
     retry_at: Duration,
     /// The queries in progress, each with a member that it should have addressed.
     queries: Vec<(QueryId, Option<u32>)>,
@@ -133,7 +134,7 @@ impl Run<'_> {
             return Ok(());
         }
         if !self.truth.holds(node, Write::Original) {
-            let excuse = self.truth.excuse_second_database(node);
+            let excuse = self.truth.excuse_second_database(node, self.now());
             self.truth.process_mut(node).has_second_database = true;
             // Some second databases stay empty, because those are merged differently.
             let writes_key = !has_shared_key && (excuse.is_none() || self.rng.below(4) > 0);
@@ -188,7 +189,9 @@ impl Run<'_> {
         }
         for member in self.expected_members(node) {
             let process = self.truth.process(member);
-            let is_just_ready = !is_first && process.ready_since.is_some_and(|since| self.now() < since + JUST_READY);
+            let is_just_ready = !is_first
+                && self.truth.contact_since(node, member).is_some()
+                && process.ready_since.is_some_and(|since| self.now() < since + JUST_READY);
             // Later changes of the port take time to spread.
             if healthy_instance(&catalog, member).is_some_and(|instance| !is_just_ready || instance.port() == process.port) {
                 continue;
@@ -210,7 +213,7 @@ impl Run<'_> {
         let Some(ring) = answers.ring.clone().filter(|_| answers.is_ring_synced || answers.is_ready) else { return Ok(()) };
         for member in self.expected_members(node) {
             if self.truth.process(member).ready_since.is_some_and(|since| since < started) && !ring.contains(&id(member)) {
-                let excuse = self.truth.excuse_omission(node, member, self.now());
+                let excuse = self.truth.excuse_missing_owner(node, member, self.now());
                 self.excuse(excuse, N2, node, || format!("has a ring without n{member}"))?;
             }
         }
@@ -234,8 +237,11 @@ impl Run<'_> {
             return;
         }
         let live = self.hosts.live_members(node);
-        let situation = Some((live.clone(), self.expected_members(node)));
-        if client.asked == situation {
+        let expected = self.expected_members(node);
+        let is_due = client.asked.is_none() && self.truth.process(node).started > Duration::ZERO;
+        let may_omit = expected.iter().any(|member| !live.contains(member));
+        let situation = Some((live.clone(), expected));
+        if client.asked == situation || !(may_omit || is_due || client.must_ask) {
             return;
         }
         if let Some(event) = self.hosts.send_event(node)
@@ -250,6 +256,7 @@ impl Run<'_> {
         let omitted = self.omitted(node, &addressed);
         let client = &mut self.clients[node as usize];
         client.asked = situation;
+        client.must_ask = false;
         client.queries.push((query, omitted));
     }
 
@@ -282,6 +289,7 @@ impl Run<'_> {
     pub(super) fn ask_all_members(&mut self) -> Step {
         for client in &mut self.clients {
             client.asked = None;
+            client.must_ask = true;
             client.queries.clear();
             client.has_query_succeeded = false;
         }

@@ -10,12 +10,15 @@ use std::time::Duration;
 /// How long nodes that served apart may take to notice each other. They call absent members and seeds every few seconds.
 const REUNION_TIME: Duration = Duration::from_secs(10);
 
+/// How long a node that has just become reachable may take to call a seed over both transports.
+const CALL_TIME: Duration = Duration::from_millis(750);
+
 /// A reason for which a wrong answer is no violation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Excuse {
     /// Nodes without data reach all their seeds, as many nodes as they expect, and no node that has the data.
     FirstStart,
-    /// The operator has told a node to proceed without its cluster, or to merge two databases.
+    /// The operator has told a node to proceed without its cluster, has merged two databases, or has removed a running member.
     Override,
     /// A replica was restored from a backup, or copied from such a replica, and has not reached one with the later writes.
     OldCopy,
@@ -45,26 +48,32 @@ impl Excuse {
 }
 
 impl Truth<'_> {
-    /// Returns whether nothing that a node can observe distinguishes its situation from the first start of a cluster.
-    pub(super) fn looks_like_first_start(&self, node: u32) -> bool {
-        let side = self.side(node);
-        let reaches = |seed: &u32| side.clone().any(|other| other == *seed);
-        side.clone().all(|other| self.process(other).is_blank() && !self.holds(other, Write::Original))
-            && self.seeds(node).is_some_and(|seeds| seeds.iter().all(reaches))
-            && side.clone().count() >= self.process(node).bootstrap_expect as usize
+    /// Returns whether a node that knows only of the nodes in `side` cannot tell its situation from the first start of a cluster.
+    pub(super) fn looks_like_first_start(&self, node: u32, side: &[u32]) -> bool {
+        side.iter().all(|other| self.process(*other).is_blank() && !self.holds(*other, Write::Original))
+            && self.seeds(node).is_some_and(|seeds| seeds.iter().all(|seed| side.contains(seed)))
+            && side.len() >= self.process(node).bootstrap_expect as usize
     }
 
     /// Excuses a node that begins to serve a database other than the established one.
-    pub(super) fn excuse_second_database(&self, node: u32) -> Option<Excuse> {
-        let mut side = self.side(node);
+    pub(super) fn excuse_second_database(&self, node: u32, now: Duration) -> Option<Excuse> {
+        let is_founder = |founder: u32| {
+            let has_just_appeared = |other: u32| {
+                let is_recent = |since: Duration| since > self.process(founder).started && now < since + CALL_TIME;
+                self.holds(other, Write::Original) && self.contact_since(founder, other).is_some_and(is_recent)
+            };
+            let side: Vec<u32> = self.side(founder).filter(|other| !has_just_appeared(*other)).collect();
+            self.looks_like_first_start(founder, &side)
+        };
         if !self.process(node).is_blank() || self.holds(node, Write::Original) {
             None
-        } else if side.clone().any(|other| self.process(other).is_overridden) {
+        } else if self.side(node).any(|other| self.process(other).is_overridden) {
             Some(Excuse::Override)
         } else {
             // A node may also copy the database of a peer that was excused.
-            let is_founder = |other| self.looks_like_first_start(other) || self.process(other).has_second_database;
-            side.any(is_founder).then_some(Excuse::FirstStart)
+            self.side(node)
+                .any(|other| is_founder(other) || self.process(other).has_second_database)
+                .then_some(Excuse::FirstStart)
         }
     }
 
@@ -85,6 +94,9 @@ impl Truth<'_> {
     pub(super) fn excuse_omission(&self, node: u32, member: u32, now: Duration) -> Option<Excuse> {
         let pair = [self.process(node), self.process(member)];
         if let Some(since) = self.contact_since(node, member) {
+            if self.removed.contains(&member) && self.has_new_contact(node, now, |other| self.is_in_service(other)) {
+                return Some(Excuse::Override);
+            }
             let is_ready_before = pair.iter().all(|process| process.ready_since.is_some_and(|ready| ready <= since));
             let served_apart =
                 is_ready_before || pair.iter().any(|process| process.has_second_database && process.started < since);
@@ -103,11 +115,21 @@ impl Truth<'_> {
 
     /// Excuses a node that stops serving because it merges with the cluster that it had taken for absent.
     pub(super) fn excuse_interruption(&self, node: u32, now: Duration) -> Option<Excuse> {
-        let process = self.process(node);
-        let is_new = |since: Duration| process.ready_since.is_some_and(|ready| ready <= since) && now < since + REUNION_TIME;
         let has_database = |other: u32| !self.process(other).is_blank() || self.is_in_service(other);
-        let merges = self.contacts(node).any(|other| has_database(other) && self.contact_since(node, other).is_some_and(is_new));
-        (process.has_second_database && merges).then_some(Excuse::Reunion)
+        (self.process(node).has_second_database && self.has_new_contact(node, now, has_database)).then_some(Excuse::Reunion)
+    }
+
+    fn has_new_contact(&self, node: u32, now: Duration, counts: impl Fn(u32) -> bool) -> bool {
+        let is_new = |other: u32| self.contact_since(node, other).is_some_and(|since| now < since + REUNION_TIME);
+        self.contacts(node).any(|other| counts(other) && is_new(other))
+    }
+
+    /// Excuses a node whose ring lacks `member`. A ring cannot be marked as stale, and each side of a partition has its own.
+    pub(super) fn excuse_missing_owner(&self, node: u32, member: u32, now: Duration) -> Option<Excuse> {
+        let is_partitioned =
+            self.contact_since(node, member).is_none_or(|since| since > self.process(node).started && now < since + REUNION_TIME);
+        let is_returning = !self.process(node).is_blank();
+        self.excuse_omission(node, member, now).or((is_partitioned && is_returning).then_some(Excuse::PartitionSide))
     }
 
     /// Excuses a node that leaves successfully although no other replica has one of its writes.

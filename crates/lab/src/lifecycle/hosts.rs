@@ -89,18 +89,11 @@ fn agent(start: &ProcessStart<'_>, settings: Settings, handler: QueryHandler) ->
     })
 }
 
-/// The lookups of one process.
-#[derive(Clone, Debug, Default)]
-struct Resolver {
-    looked_up_at: Option<Duration>,
-    /// The last result, which a lookup that fails does not discard.
-    hosts: Vec<u32>,
-}
-
 pub(super) struct Hosts {
     pub(super) world: World<Full>,
     settings: Rc<Cell<Settings>>,
-    resolvers: Vec<Resolver>,
+    /// When each process last looked up its seeds.
+    lookups: Vec<Option<Duration>>,
     finished_queries: Receiver<(u32, QueryId, bool)>,
     /// The id of the database that accepted each write.
     databases: BTreeMap<Write, u64>,
@@ -119,7 +112,7 @@ impl Hosts {
         Hosts {
             world: World::new(count, seed, Links::default(), make),
             settings,
-            resolvers: vec![Resolver::default(); count as usize],
+            lookups: vec![None; count as usize],
             finished_queries,
             databases: BTreeMap::new(),
             ring: sharing::Config::default(),
@@ -135,25 +128,26 @@ impl Hosts {
         lifecycle.bootstrap_expect = process.bootstrap_expect;
         lifecycle.records_join = lifecycle.has_seeds && self.world.disk(node).rows().is_empty();
         self.settings.set(Settings { lifecycle, has_disk: truth.scenario.has_disk(node), port: process.port });
-        self.resolvers[node as usize] = Resolver::default();
+        self.lookups[node as usize] = None;
         self.world.start(node);
     }
 
     /// Makes the lookups that are due.
-    pub(super) fn look_up_seeds(&mut self, truth: &Truth<'_>) {
+    pub(super) fn look_up_seeds(&mut self, truth: &mut Truth<'_>) {
         let now = self.world.now();
-        for node in truth.running().filter(|node| truth.has_seeds(*node)) {
-            let resolver = &mut self.resolvers[node as usize];
-            if resolver.looked_up_at.is_some_and(|at| now < at + self.world.protocol(node).lookup_interval()) {
+        for node in 0..self.world.len() {
+            let is_due = || self.lookups[node as usize].is_none_or(|at| now >= at + self.world.protocol(node).lookup_interval());
+            if !(truth.is_running(node) && truth.has_seeds(node) && is_due()) {
                 continue;
             }
-            resolver.looked_up_at = Some(now);
+            self.lookups[node as usize] = Some(now);
             let is_name = truth.scenario.seeds == SeedList::Name;
             let is_complete = !is_name || truth.dns_down_since.is_none();
             if is_complete {
-                resolver.hosts = truth.seeds(node).unwrap_or_default();
+                truth.process_mut(node).resolved_seeds = truth.seeds(node).unwrap_or_default();
+                truth.update_contacts(now);
             }
-            let hosts = resolver.hosts.clone();
+            let hosts = &truth.process(node).resolved_seeds;
             let per_seed = if is_name { vec![&hosts[..]] } else { hosts.chunks(1).collect() };
             let seeds: Vec<Seed> =
                 per_seed.into_iter().map(|hosts| Seed { is_name, is_complete, ..self.seed(node, hosts) }).collect();

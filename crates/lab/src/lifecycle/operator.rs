@@ -5,7 +5,7 @@ use super::script::{Run, Step};
 use super::truth::Process;
 use crate::check::Invariant::N5;
 use crate::cluster::{id, name};
-use bruit_kv::{Awaiting, SyncState};
+use bruit_kv::Awaiting;
 use bruit_stacks::lifecycle::Wait;
 use bruit_stacks::swim::Status;
 use std::time::Duration;
@@ -58,7 +58,7 @@ impl Run<'_> {
             Some(Complaint::Lifecycle(wait))
         } else if self.clients[node as usize].answers.is_ready {
             self.hosts.has_conflicting_database(node).then_some(Complaint::Conflict)
-        } else if kv.state() == SyncState::Synced {
+        } else if kv.state().is_readable() {
             Some(Complaint::Other)
         } else {
             Some(kv.sync_status(self.hosts.world.monotonic(node)).awaiting.map_or(Complaint::Other, Complaint::Store))
@@ -142,6 +142,7 @@ impl Run<'_> {
     fn force_leave(&mut self, node: u32, member: u32) {
         if self.hosts.world.command(node, |full, cx| full.force_leave(cx, &name(member), false)).is_ok() {
             self.truth.remove_member(node, member);
+            self.truth.removed.insert(member);
             self.record_change(|| format!("the operator removes n{member} on n{node}"));
         }
     }

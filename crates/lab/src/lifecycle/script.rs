@@ -244,6 +244,7 @@ impl<'a> Run<'a> {
             port: 0,
             bootstrap_expect: if self.scenario.expects_founders { self.scenario.size() } else { 0 },
             edited_seeds: None,
+            resolved_seeds: Vec::new(),
             leaving_since: None,
             ready_since: None,
             has_second_database: false,
@@ -254,7 +255,7 @@ impl<'a> Run<'a> {
 
     /// Starts a process with the disk that its host has now.
     pub(super) fn spawn(&mut self, node: u32, process: Process) {
-        let process = Process { started: self.now(), port: self.next_port(), ..process };
+        let process = Process { started: self.now(), port: self.next_port(), resolved_seeds: Vec::new(), ..process };
         let line = format!("n{node} starts with service port {} (disk: {:?})", process.port, process.storage);
         let host = self.truth.host_mut(node);
         host.process = Some(process);
@@ -281,7 +282,7 @@ impl<'a> Run<'a> {
     fn idle(&mut self, span: Duration) {
         let end = self.now() + span;
         while self.now() < end {
-            self.hosts.look_up_seeds(&self.truth);
+            self.hosts.look_up_seeds(&mut self.truth);
             self.hosts.world.run(Duration::from_secs(1).min(end - self.now()));
             self.hosts.world.take_events();
         }
@@ -289,7 +290,7 @@ impl<'a> Run<'a> {
 
     /// Advances time to the next probe, and checks the answers.
     pub(super) fn step(&mut self) -> Step {
-        self.hosts.look_up_seeds(&self.truth);
+        self.hosts.look_up_seeds(&mut self.truth);
         let interval = ((self.now() - self.last_change) / PROBE_FRACTION).clamp(PROBE_INTERVALS.0, PROBE_INTERVALS.1);
         let mut has_run = false;
         self.hosts.world.run_until(interval, |_| std::mem::replace(&mut has_run, true));

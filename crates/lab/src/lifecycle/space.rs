@@ -65,6 +65,9 @@ fn digits(mut number: usize, levels: impl Iterator<Item = usize>) -> Vec<usize> 
 
 /// Returns every scenario with two founders, except those that differ from another only in the names of the nodes or by an empty
 /// first wave.
+///
+/// To halve their number, `bootstrap_expect` is set in only one of two scenarios that differ in another flag. So every combination
+/// of seeds, founders and fault occurs with and without it.
 pub fn all_with_two_founders() -> Vec<Scenario> {
     let levels = levels(2);
     let mut scenarios = Vec::new();
@@ -74,7 +77,8 @@ pub fn all_with_two_founders() -> Vec<Scenario> {
         let first_wave = scenario.founders.iter().filter(|founder| founder.restarts()).map(|founder| founder.returns).min();
         let is_symmetric = matches!(scenario.seeds, SeedList::All | SeedList::Name);
         let is_mirror = is_symmetric && mirrored(&scenario) < scenario;
-        if to_row(&scenario) == row && first_wave.is_none_or(|wave| wave == Return::First) && !is_mirror {
+        let is_even = row.iter().sum::<usize>() % 2 == 0;
+        if is_even && to_row(&scenario) == row && first_wave.is_none_or(|wave| wave == Return::First) && !is_mirror {
             scenarios.push(scenario);
         }
     }

@@ -16,6 +16,8 @@ pub(super) struct Process {
     pub(super) bootstrap_expect: u32,
     /// The seeds that the operator has configured in place of the scenario's.
     pub(super) edited_seeds: Option<Vec<u32>>,
+    /// The result of its last lookup that succeeded.
+    pub(super) resolved_seeds: Vec<u32>,
     /// When it was told to leave.
     pub(super) leaving_since: Option<Duration>,
     /// When it was first ready.
@@ -55,6 +57,8 @@ pub(super) struct Truth<'a> {
     pub(super) dns_down_since: Option<Duration>,
     /// The writes that have been accepted.
     pub(super) writes: Vec<Write>,
+    /// The nodes that the operator has removed somewhere.
+    pub(super) removed: BTreeSet<u32>,
     /// Whether the operator has merged two databases.
     pub(super) is_merged_by_operator: bool,
     /// Since when each ordered pair of processes has been in contact.
@@ -69,6 +73,7 @@ impl<'a> Truth<'a> {
             fault: None,
             dns_down_since: None,
             writes: Vec::new(),
+            removed: BTreeSet::new(),
             is_merged_by_operator: false,
             contacts: BTreeMap::new(),
         }
@@ -149,23 +154,42 @@ impl<'a> Truth<'a> {
         std::iter::once(node).chain(self.contacts(node))
     }
 
-    /// Recomputes the contacts after a process or the network has changed.
+    /// Returns whether a node calls another while that is absent. Calls to dead members are datagrams, except from a node that
+    /// is returning.
+    fn calls(&self, node: u32, other: u32) -> bool {
+        let lacks_udp = self.fault.is_some_and(|fault| fault.block == Block::Udp && [node, other].contains(&fault.node));
+        self.process(node).resolved_seeds.contains(&other)
+            || (self.host(node).members.contains(&other) && !(lacks_udp && self.is_in_service(node)))
+    }
+
+    /// Returns `node` and the running nodes that a chain of links leads to, in either direction.
+    fn linked(&self, node: u32, is_link: impl Fn(u32, u32) -> bool) -> Vec<u32> {
+        let mut side = vec![node];
+        while let Some(next) =
+            self.running().find(|a| !side.contains(a) && side.iter().any(|b| is_link(*a, *b) || is_link(*b, *a)))
+        {
+            side.push(next);
+        }
+        side
+    }
+
+    /// Returns the nodes without a network fault on the side of a node. Member lists travel over TCP, so a node without it
+    /// introduces nobody.
+    pub(super) fn healthy_side(&self, node: u32) -> Vec<u32> {
+        if self.fault.is_some_and(|fault| fault.block == Block::Tcp) {
+            return self.linked(node, |a, b| !self.is_faulty(a) && !self.is_faulty(b) && self.calls(a, b));
+        }
+        self.side(node).filter(|other| !self.is_faulty(*other)).collect()
+    }
+
+    /// Recomputes the contacts after a process, a lookup or the network has changed.
     pub(super) fn update_contacts(&mut self, now: Duration) {
         let is_cut = |node| self.fault == Some(Fault { block: Block::All, node });
-        let knows = |a: u32, b: u32| {
-            self.host(a).members.contains(&b)
-                || self.contact_since(a, b).is_some()
-                || self.seeds(a).is_some_and(|it| it.contains(&b))
-        };
-        let connected: Vec<u32> = self.running().filter(|node| !is_cut(*node)).collect();
+        let is_link = |a, b| !is_cut(a) && !is_cut(b) && (self.calls(a, b) || self.contact_since(a, b).is_some());
         let mut contacts = BTreeMap::new();
-        for &node in &connected {
-            let mut side = vec![node];
-            while let Some(next) =
-                connected.iter().find(|a| !side.contains(a) && side.iter().any(|b| knows(**a, *b) || knows(*b, **a)))
-            {
-                side.push(*next);
-                contacts.insert((node, *next), self.contact_since(node, *next).unwrap_or(now));
+        for node in self.running() {
+            for &other in &self.linked(node, is_link)[1..] {
+                contacts.insert((node, other), self.contact_since(node, other).unwrap_or(now));
             }
         }
         for (node, _) in contacts.keys() {

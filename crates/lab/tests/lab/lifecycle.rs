@@ -80,8 +80,11 @@ fn two_founders_are_enumerated_up_to_symmetry() {
             scenario.fault = scenario.fault.map(|fault| Fault { node: 1 - fault.node, ..fault });
             equivalent.insert(scenario.clone());
         }
-        assert_eq!(equivalent.iter().filter(|it| distinct.contains(it)).count(), 1, "{scenario}");
+        let opposites = equivalent.iter().map(|it| Scenario { expects_founders: !it.expects_founders, ..it.clone() });
+        assert_eq!(equivalent.iter().cloned().chain(opposites).filter(|it| distinct.contains(it)).count(), 1, "{scenario}");
     }
+    let with_both_remedies = |it: &Scenario| Scenario { applies_remedy: false, ..it.clone() };
+    assert_eq!(listed.iter().map(with_both_remedies).collect::<BTreeSet<_>>().len(), listed.len(), "`expect` alternates");
 }
 
 #[test]
