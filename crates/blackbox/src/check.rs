@@ -1,6 +1,7 @@
 //! The checker: a pure function from a history to the rules that it violates.
 
 mod aggregates;
+mod availability;
 #[cfg(test)]
 mod builder;
 mod copies;
@@ -30,6 +31,7 @@ pub(crate) enum Rule {
     LostWrite,
     ResurrectedDelete,
     IncompleteReplica,
+    CreateOnly,
     UnwrittenValue,
     WriteOrder,
     WatchReplay,
@@ -59,7 +61,10 @@ pub(crate) enum Rule {
     ServiceSync,
     ServiceConvergence,
     HealthyReceives,
+    FalseSuccess,
     Readiness,
+    Resumption,
+    ScaleUp,
     AgentExit,
 }
 
@@ -72,6 +77,7 @@ impl Rule {
             Rule::IncompleteReplica => {
                 ("incomplete-replica", "a new or repaired node answers only when it has all replicated keys")
             }
+            Rule::CreateOnly => ("create-only", "a create-only write never replaces a value that its node must have"),
             Rule::UnwrittenValue => ("unwritten-value", "a read returns only what a client wrote and the agent did not refuse"),
             Rule::WriteOrder => ("write-order", "a write supersedes the version it replaces, and those written seconds earlier"),
             Rule::WatchReplay => ("watch-replay", "replaying a watch gives the state of its node"),
@@ -103,7 +109,10 @@ impl Rule {
             Rule::ServiceSync => ("service-sync", "a node that does not know the services gives no list, not an empty one"),
             Rule::ServiceConvergence => ("service-convergence", "after the faults end, all nodes give the same current list"),
             Rule::HealthyReceives => ("healthy-receives", "a node that reports itself healthy receives what its peers publish"),
+            Rule::FalseSuccess => ("false-success", "a node that has not found its cluster does not answer for all members"),
             Rule::Readiness => ("readiness", "a node is ready unless a fault affects it, and a ready node serves reads"),
+            Rule::Resumption => ("resumption", "nodes that knew each other serve without their seed and the other members"),
+            Rule::ScaleUp => ("scale-up", "a node keeps serving and stays ready while other nodes join"),
             Rule::AgentExit => ("agent-exit", "an agent exits when it is asked to, and only then"),
         }
     }
@@ -163,6 +172,7 @@ pub(crate) fn run(history: &History) -> Verdict {
         keys::check,
         services::check,
         reception::check,
+        availability::check,
     ] {
         check(history, &timeline, &mut verdict);
     }

@@ -113,6 +113,11 @@ impl Client {
         receive(send(node, &format!("{method} {path}"), "", body)?)
     }
 
+    /// Sends a put that takes effect only if the resource does not exist.
+    pub(crate) fn create(&self, node: Node, path: &str, body: &[u8]) -> Result<Response, HttpError> {
+        receive(send(node, &format!("PUT {path}"), "if-none-match: *\r\n", body)?)
+    }
+
     pub(crate) fn send_json(&self, node: Node, method: &str, path: &str, body: &Value) -> Result<Response, HttpError> {
         receive(send(node, &format!("{method} {path}"), JSON_HEADER, body.to_string().as_bytes())?)
     }

@@ -7,9 +7,11 @@ use crate::node::{Node, NodeSet};
 use crate::plan::Step;
 use crate::process::{DEADLINE, poll};
 use crate::rotation;
-use crate::workload::{Context, Workload, reception};
+use crate::workload::{Context, Workload, availability, reception};
+use anyhow::anyhow;
 use fastrand::Rng;
 use rustix::process::Signal;
+use std::collections::BTreeMap;
 use std::thread;
 use std::time::Duration;
 
@@ -24,6 +26,8 @@ const MIN_OPERATIONS: u64 = 10;
 const STARTUP_INTERVAL: Duration = Duration::from_millis(5);
 /// How long a [`Step::Publish`] gives its data to reach the peers. It is short, so that two restarts fit into a second.
 const SPREAD_TIME: Duration = Duration::from_millis(100);
+/// The longest that a [`Step::ObserveJoins`] or a [`Step::Challenge`] lasts. A node behind a firewall may never become ready.
+const JOIN_LIMIT: Duration = Duration::from_secs(8);
 
 /// A change to the cluster or its environment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,7 +38,18 @@ pub(crate) enum Fault {
     Terminate(Node),
     /// `bruit leave`, and a wait for the exit.
     Leave(Node),
-    /// Starts a stopped agent, with all other nodes as seeds.
+    /// `bruit force-leave` of a stopped agent.
+    ForceLeave {
+        at: Node,
+        node: Node,
+        prune: bool,
+    },
+    /// Sets the seeds for the next start of an agent.
+    SetSeeds {
+        node: Node,
+        seeds: NodeSet,
+    },
+    /// Starts a stopped agent. Unless its seeds were set, they are all other nodes.
     Start(Node),
     Pause(Node),
     Resume(Node),
@@ -84,6 +99,7 @@ impl Fault {
             Fault::Kill(_) => "kill",
             Fault::Terminate(_) => "SIGTERM",
             Fault::Leave(_) => "leave",
+            Fault::ForceLeave { .. } => "force-leave",
             Fault::Pause(_) => "pause",
             Fault::Partition(..) => "partition",
             Fault::OneWayPartition { .. } => "one-way partition",
@@ -97,7 +113,9 @@ impl Fault {
             Fault::PowerCut(_) => "power cut",
             Fault::FillDisk(_) => "full disk",
             Fault::StepClock { .. } => "clock step",
-            Fault::Start(_) | Fault::Resume(_) | Fault::Heal | Fault::Backup(_) | Fault::FreeDisk(_) => return None,
+            Fault::SetSeeds { .. } | Fault::Start(_) | Fault::Resume(_) | Fault::Heal | Fault::Backup(_) | Fault::FreeDisk(_) => {
+                return None;
+            }
         })
     }
 }
@@ -127,11 +145,20 @@ pub(crate) struct Nemesis<'a> {
     starting: NodeSet,
     /// Stopped nodes whose graceful stop succeeded.
     handed_over: NodeSet,
+    next_seeds: BTreeMap<Node, NodeSet>,
 }
 
 impl<'a> Nemesis<'a> {
     pub(crate) fn new(cluster: Cluster, cx: &'a Context, workloads: &'a [Box<dyn Workload>], rng: Rng) -> Nemesis<'a> {
-        Nemesis { cluster, cx, workloads, rng, starting: NodeSet::EMPTY, handed_over: NodeSet::EMPTY }
+        Nemesis {
+            cluster,
+            cx,
+            workloads,
+            rng,
+            starting: NodeSet::EMPTY,
+            handed_over: NodeSet::EMPTY,
+            next_seeds: BTreeMap::new(),
+        }
     }
 
     /// Starts a new cluster: all nodes at once with each other as seeds, or the first one ahead without seeds.
@@ -187,6 +214,7 @@ impl<'a> Nemesis<'a> {
                 self.workloads.iter().for_each(|workload| drop(workload.publish(self.cx, node)));
                 thread::sleep(SPREAD_TIME);
             }
+            Step::Challenge(node) => self.challenge(node),
             Step::Flood(node) => self.workloads.iter().for_each(|workload| workload.flood(self.cx, node)),
             Step::AwaitReception(node) => reception::observe(self.cx, self.workloads, node),
             Step::InterruptRotation { node, step, delay } => rotation::interrupt(self.cx, node, step, delay)?,
@@ -198,6 +226,15 @@ impl<'a> Nemesis<'a> {
                 }
                 self.await_ready(node)?;
             }
+            Step::AwaitService(nodes) => {
+                for node in nodes.iter() {
+                    self.await_ready(node)?;
+                    if !availability::await_service(self.cx, node) {
+                        return Err(Interrupt::Violation);
+                    }
+                }
+            }
+            Step::ObserveJoins(members) => availability::observe_joins(self.cx, members, JOIN_LIMIT),
             Step::Settle => {
                 self.cx.layout.nodes.iter().try_for_each(|node| self.await_ready(node))?;
                 self.settle(false)?;
@@ -228,8 +265,17 @@ impl<'a> Nemesis<'a> {
                     cluster.kill(node)?;
                 }
             }
+            Fault::ForceLeave { at, node, prune } => {
+                let name = node.to_string();
+                let args: Vec<&str> = ["force-leave", &name].into_iter().chain(prune.then_some("--prune")).collect();
+                let code = self.cx.client.cli(at, &args, DEADLINE).map(|output| output.code);
+                if code != Some(0) {
+                    return Err(anyhow!("`bruit {}` at {at} ended with {code:?}", args.join(" ")).into());
+                }
+            }
+            Fault::SetSeeds { node, seeds } => _ = self.next_seeds.insert(node, seeds),
             Fault::Start(node) => {
-                cluster.start(node, self.cx.layout.nodes.without(node))?;
+                cluster.start(node, self.next_seeds.remove(&node).unwrap_or(self.cx.layout.nodes.without(node)))?;
                 (self.starting, self.handed_over) = (self.starting.with(node), self.handed_over.without(node));
             }
             Fault::Pause(node) => cluster.signal(node, Signal::STOP)?,
@@ -262,6 +308,24 @@ impl<'a> Nemesis<'a> {
         Ok(())
     }
 
+    /// Challenges a node from its first moment, and once more when it is ready. Each workload has its own thread, because the agent
+    /// may hold a request back.
+    fn challenge(&self, node: Node) {
+        let cx = self.cx;
+        poll(DEADLINE, STARTUP_INTERVAL, || cx.client.get(node, "/v1/info").ok());
+        thread::scope(|scope| {
+            for workload in self.workloads {
+                scope.spawn(move || {
+                    poll(JOIN_LIMIT, PROBE_INTERVAL, || {
+                        let was_ready = cx.client.is_ready(node);
+                        workload.challenge(cx, node);
+                        was_ready.then_some(())
+                    })
+                });
+            }
+        });
+    }
+
     /// Waits for an agent that was asked to stop, and returns whether it exited with 0.
     fn await_exit(&mut self, node: Node) -> Result<bool, Interrupt> {
         match poll(DEADLINE, PROBE_INTERVAL, || self.cluster.exit_status(node)) {
@@ -277,6 +341,7 @@ impl<'a> Nemesis<'a> {
         if self.starting.contains(node) {
             self.starting = self.starting.without(node);
             self.record(ClusterEvent::Ready(node));
+            availability::on_ready(self.cx, node);
             self.workloads.iter().for_each(|workload| workload.on_ready(self.cx, node));
         }
         Ok(())

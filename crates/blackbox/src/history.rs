@@ -1,6 +1,7 @@
 //! The record of a round: what the clients saw, and what was done to the cluster.
 
 pub(crate) mod aggregates;
+pub(crate) mod availability;
 pub(crate) mod events;
 pub(crate) mod keys;
 pub(crate) mod kv;
@@ -46,6 +47,7 @@ pub(crate) enum Event {
     Queries(queries::Event),
     Services(services::Event),
     Reception(reception::Reception),
+    Availability(availability::Availability),
     Keys(keys::Event),
 }
 
@@ -102,7 +104,7 @@ impl History {
                 Event::Cluster(ClusterEvent::Fault(fault)) => (&mut faults, fault.kind()),
                 Event::Cluster(ClusterEvent::MemoryLost(_)) => (&mut faults, Some("restart without a data directory")),
                 Event::Keys(keys::Event::Interrupted { .. }) => (&mut faults, Some("interrupted key rotation")),
-                Event::Cluster(_) | Event::Keys(_) | Event::Reception(_) => continue,
+                Event::Cluster(_) | Event::Keys(_) | Event::Reception(_) | Event::Availability(_) => continue,
                 Event::Kv(event) => (&mut operations, event.kind()),
                 Event::Events(event) => (&mut operations, event.kind()),
                 Event::State(event) => (&mut operations, event.kind()),
@@ -135,6 +137,7 @@ impl fmt::Display for Entry {
             Event::Keys(event) => event.fmt(f),
             Event::Services(event) => write!(f, "services {event:?}"),
             Event::Reception(reception) => reception.fmt(f),
+            Event::Availability(availability) => write!(f, "{availability:?}"),
         }
     }
 }

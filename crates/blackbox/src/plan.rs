@@ -8,7 +8,7 @@ use crate::faults::Fault;
 use crate::node::{Node, NodeSet};
 use crate::selection::{Feature, Selection};
 use fastrand::Rng;
-use scenarios::{EVENT_FLOOD, KEY_ROTATION, SCENARIOS, Scenario, Script};
+use scenarios::{EVENT_FLOOD, KEY_ROTATION, PARTIAL_RETURN, SCENARIOS, SEED, Scenario, Script};
 use std::fmt;
 use std::time::Duration;
 
@@ -38,6 +38,8 @@ pub(crate) enum Step {
     Wait(Duration),
     /// Publishes at a node as soon as it answers.
     Publish(Node),
+    /// Tries reads and create-only writes at a node that has just been started, until it is ready.
+    Challenge(Node),
     /// Sends more events from a node than its peers retain.
     Flood(Node),
     /// Publishes at every node while a firewall affects this one, and waits until all healthy nodes have received it.
@@ -60,6 +62,10 @@ pub(crate) enum Step {
     },
     /// Waits for `/readyz`, while all agents run and can reach each other.
     AwaitReady(Node),
+    /// Waits until these nodes are ready and serve, while the others are down.
+    AwaitService(NodeSet),
+    /// Observes whether these nodes keep serving while the others join them.
+    ObserveJoins(NodeSet),
     /// Waits until all nodes are ready and have converged, and checks the history.
     Settle,
 }
@@ -105,10 +111,11 @@ impl Plan {
         };
         let disks =
             if disks.is_empty() && usable_scenarios(selection).all(|scenario| scenario.needs_disk) { nodes } else { disks };
-        // A rotation needs a disk at every node.
-        let disks = if usable_scenarios(selection).all(|scenario| scenario.name == KEY_ROTATION) { nodes } else { disks };
+        let needs_many_disks = |scenario: &Scenario| [KEY_ROTATION, PARTIAL_RETURN].contains(&scenario.name);
+        let disks = if usable_scenarios(selection).all(needs_many_disks) { nodes } else { disks };
         let has_disks = |scenario: &&Scenario| match scenario.name {
             KEY_ROTATION => disks == nodes,
+            PARTIAL_RETURN => disks.without(SEED).len() >= 2,
             _ => !scenario.needs_disk || !disks.is_empty(),
         };
         let mut scenarios: Vec<_> = usable_scenarios(selection).filter(has_disks).collect();
@@ -179,10 +186,10 @@ mod tests {
 
     #[test]
     fn a_few_seeds_cover_every_scenario_and_fault() {
-        let episodes: Vec<Episode> = (1..=20).flat_map(|seed| plan(seed).episodes).collect();
+        let episodes: Vec<Episode> = (1..=40).flat_map(|seed| plan(seed).episodes).collect();
         assert!(SCENARIOS.iter().all(|scenario| episodes.iter().any(|episode| episode.name == scenario.name)));
         let kinds: BTreeSet<_> = episodes.iter().flat_map(Episode::faults).filter_map(Fault::kind).collect();
-        assert_eq!(kinds.len(), 16, "{kinds:?}");
+        assert_eq!(kinds.len(), 17, "{kinds:?}");
     }
 
     #[test]
@@ -219,6 +226,12 @@ mod tests {
                         stopped = stopped.with(node);
                         empty = empty.union(NodeSet::of(node).difference(layout.disks));
                     }
+                    Step::Inject(Fault::ForceLeave { at, node, .. }) => require(stopped.contains(node) && !stopped.contains(at)),
+                    Step::Inject(Fault::SetSeeds { node, seeds }) => {
+                        // The seed is found only by nodes that call it.
+                        require(stopped.contains(node) && (node == SEED || seeds.contains(SEED)));
+                        require(node != SEED || (stopped == NodeSet::of(SEED) && empty == stopped && !is_cut));
+                    }
                     Step::Inject(Fault::Start(node)) => {
                         require(stopped.contains(node));
                         stopped = stopped.without(node);
@@ -245,12 +258,18 @@ mod tests {
                     Step::Inject(Fault::StepClock { node, .. }) => require(layout.skewed == NodeSet::of(node)),
                     Step::Inject(Fault::BlockUdp(_) | Fault::BlockTcp(_)) => is_cut = true,
                     Step::Inject(Fault::PowerCut(node)) => require(has_idle_disk(node) && layout.on_ext4.contains(node)),
-                    Step::Publish(node) | Step::Flood(node) => require(!stopped.union(paused).contains(node)),
+                    Step::Publish(node) | Step::Challenge(node) | Step::Flood(node) => {
+                        require(!stopped.union(paused).contains(node))
+                    }
                     Step::AwaitReception(_) => require(stopped.union(paused).union(full).union(empty).is_empty()),
                     Step::InterruptRotation { .. } | Step::CompleteRotation { .. } => {
                         require(layout.encrypted && layout.disks == layout.nodes && stopped.is_empty());
                     }
                     Step::AttemptRotation { node, down } => require(down == stopped && !down.contains(node)),
+                    Step::AwaitService(nodes) => {
+                        require(!is_cut && stopped == layout.nodes.difference(nodes) && nodes.intersection(empty).is_empty());
+                    }
+                    Step::ObserveJoins(members) => require(stopped.is_empty() && members.intersection(empty).is_empty()),
                     Step::Wait(_) => {}
                     Step::AwaitReady(node) => {
                         require(!is_cut && stopped.union(paused).union(full).is_empty());
@@ -262,9 +281,6 @@ mod tests {
                     }
                 }
                 require(empty != layout.nodes);
-                // Empty nodes that reach only each other may found a new cluster.
-                let reach_a_replica = !is_cut && stopped.union(paused).difference(empty).is_empty();
-                require(empty.difference(stopped).len() <= 1 || reach_a_replica);
             }
         }
     }

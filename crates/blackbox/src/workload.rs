@@ -1,6 +1,7 @@
 //! What clients do while the faults happen.
 
 mod aggregates;
+pub(crate) mod availability;
 mod events;
 mod kv;
 mod queries;
@@ -48,6 +49,9 @@ pub(crate) trait Workload: Sync {
 
     /// Called as soon as a restarted node passes `/readyz`.
     fn on_ready(&self, _cx: &Context, _node: Node) {}
+
+    /// Sends the requests that a node must not answer from empty data. Called repeatedly from the node's start until it is ready.
+    fn challenge(&self, _cx: &Context, _node: Node) {}
 
     /// Publishes something that every node should receive, and returns what the node accepted. Clients do not overwrite it.
     fn publish(&self, _cx: &Context, _node: Node) -> Vec<Publication> {

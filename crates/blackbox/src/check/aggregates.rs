@@ -27,6 +27,10 @@ pub(super) fn check(history: &History, timeline: &Timeline<'_>, verdict: &mut Ve
             let is_complete = answer.as_ref().is_ok_and(|summary| summary.answered == history.nodes.len());
             require(Rule::AggregateCoverage, (!is_complete).then(|| "not all nodes answer".into()));
         }
+        if timeline.has_been_cut_off_since_start(*node, entry.span) {
+            let is_complete = answer.as_ref().is_ok_and(|summary| summary.answered == summary.of);
+            require(Rule::FalseSuccess, is_complete.then(|| "all members answer, but the node has never reached one".into()));
+        }
         if let Ok(summary) = answer {
             let is_accounted =
                 summary.answered + summary.missing.len() + summary.unnamed == summary.of && summary.of <= gauges.len();
@@ -60,6 +64,7 @@ fn wrong_value(summary: &Summary, span: Span, gauges: &[Register<u8>]) -> Option
 mod tests {
     use super::*;
     use crate::check::builder::*;
+    use crate::faults::Fault;
     use crate::history::Outcome;
 
     impl Builder {
@@ -105,6 +110,15 @@ mod tests {
             assert_eq!(history.query(true, summary([1, 1, 1])).violations(), [Rule::AggregateValue]);
         }
         assert_eq!(filled().query(true, summary([1, 1, 0])).violations(), [Rule::AggregateValue]);
+    }
+
+    #[test]
+    fn a_node_that_starts_cut_off_does_not_take_itself_for_the_cluster() {
+        let alone = || Summary { answered: 1, of: 1, ..summary([1, 0, 0]) };
+        let cut_off = history().fault(Fault::Kill(N1)).isolate(N1).fault(Fault::Start(N1)).set_gauge(N1, Some(1));
+        assert_eq!(cut_off.clone().query(false, alone()).violations(), [Rule::FalseSuccess]);
+        assert_eq!(cut_off.clone().query(false, Summary { of: 3, unnamed: 2, ..alone() }).violations(), OK);
+        assert_eq!(cut_off.fault(Fault::Heal).query(false, alone()).violations(), OK);
     }
 
     #[test]

@@ -10,7 +10,7 @@ use super::copies::{Change, Copies};
 use super::{Rule, Timeline, Verdict, evidence};
 use crate::faults::Fault;
 use crate::history::kv::{
-    Event, Interface, Listing, Mutation, Read, ReadOutcome, Scope, Snapshot, Stored, ValueId, Version, WriteOutcome,
+    Event, Interface, Listing, Mutation, Read, ReadOutcome, Scope, Snapshot, Stored, ValueId, Version, Write, WriteOutcome,
 };
 use crate::history::{self, ClusterEvent, Entry, History};
 use crate::node::{Node, NodeSet};
@@ -64,7 +64,8 @@ pub(super) fn check(history: &History, timeline: &Timeline<'_>, verdict: &mut Ve
                 snapshot::check(history, entry, snapshot, verdict);
                 checker.check_converged_state(entry, snapshot, verdict);
             }
-            Event::Write(_) | Event::Watch(..) => {}
+            Event::Write(write) => checker.check_create_only(entry, write, verdict),
+            Event::Watch(..) => {}
         }
     }
     checker.updates.iter().for_each(|(key, updates)| checker.check_order(key, updates, verdict));
@@ -117,11 +118,23 @@ impl<'a> Checker<'a> {
             });
         }
         let ReadOutcome::Answered(keys) = &read.outcome else { return };
-        let is_new = self.has_lost_data(read.node, entry);
+        let rule = if self.has_lost_data(read.node, entry) { Rule::IncompleteReplica } else { Rule::LostWrite };
         for key in self.keys_in(&read.scope, keys) {
             let observation = Observation { entry, node: read.node, key, stored: keys.get(key) };
-            self.check_observation(observation, is_new, |copies| copies.is_visible(read.node, entry.span), verdict);
+            self.check_observation(observation, rule, |copies| copies.is_visible(read.node, entry.span), verdict);
         }
+    }
+
+    /// A create-only write that succeeds shows that its node did not have the key.
+    fn check_create_only(&self, entry: &Entry, write: &Write, verdict: &mut Verdict) {
+        if write.interface != Interface::CreateOnly {
+            return;
+        }
+        let (WriteOutcome::Acknowledged { .. }, [Mutation { key, .. }]) = (&write.outcome, &write.mutations[..]) else {
+            return verdict.require(Rule::CreateOnly, entry, true, String::new);
+        };
+        let observation = Observation { entry, node: write.node, key, stored: None };
+        self.check_observation(observation, Rule::CreateOnly, |copies| copies.is_visible(write.node, entry.span), verdict);
     }
 
     /// Once the replicas agree, they must all have every write of which a copy survived.
@@ -129,7 +142,7 @@ impl<'a> Checker<'a> {
         let Some(keys) = snapshot::converged_state(entry, snapshot) else { return };
         for key in self.keys_in(&Scope::Prefix(String::new()), keys) {
             let observation = Observation { entry, node: snapshot.replicas[0].node, key, stored: keys.get(key) };
-            self.check_observation(observation, false, |copies| copies.survives(entry.span.start), verdict);
+            self.check_observation(observation, Rule::LostWrite, |copies| copies.survives(entry.span.start), verdict);
             if let Some(source) = self.source(observation)
                 && let Some(ttl) = source.mutation.ttl
             {
@@ -140,11 +153,12 @@ impl<'a> Checker<'a> {
         }
     }
 
-    /// Checks that an observation shows a real write, and none older than the newest one that `is_required`.
+    /// Checks that an observation shows a real write, and none older than the newest one that `is_required`. A missing value
+    /// violates `rule`.
     fn check_observation(
         &self,
         observation: Observation<'_>,
-        is_new: bool,
+        rule: Rule,
         is_required: impl Fn(&Copies) -> bool,
         verdict: &mut Verdict,
     ) {
@@ -163,11 +177,7 @@ impl<'a> Checker<'a> {
             Some(_) => source.is_none_or(is_recent),
             None => updates.iter().any(|update| is_recent(update) && self.may_have_removed(update, entry.span.end)),
         };
-        let rule = match required.mutation.value {
-            None => Rule::ResurrectedDelete,
-            Some(_) if is_new => Rule::IncompleteReplica,
-            Some(_) => Rule::LostWrite,
-        };
+        let rule = if required.mutation.value.is_some() { rule } else { Rule::ResurrectedDelete };
         verdict.require(rule, entry, holds, || {
             let finding = match stored {
                 Some(stored) => format!("{node} returned the older value {key} = {stored}"),

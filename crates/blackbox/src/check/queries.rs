@@ -26,7 +26,7 @@ pub(super) fn check(history: &History, timeline: &Timeline<'_>, verdict: &mut Ve
         });
     }
     for (entry, event) in events() {
-        let Event::Query { is_settled, query, .. } = event else { continue };
+        let Event::Query { node: sender, is_settled, query } = event else { continue };
         let mut require = |rule, runs: &Runs<'_>, finding: Option<String>| {
             verdict.require(rule, entry, finding.is_none(), || {
                 let entries = timeline.recent_faults(entry).chain(runs.iter().map(|(entry, _)| *entry)).chain([entry]);
@@ -35,6 +35,10 @@ pub(super) fn check(history: &History, timeline: &Timeline<'_>, verdict: &mut Ve
         };
         if *is_settled {
             require(Rule::QueryCompletion, &[], (!query.has_succeeded_on(history.nodes)).then(|| "not all nodes succeed".into()));
+        }
+        if timeline.has_been_cut_off_since_start(*sender, entry.span) {
+            let is_alone = query.start.is_some_and(|(_, addressed)| addressed.without(*sender).is_empty());
+            require(Rule::FalseSuccess, &[], is_alone.then(|| format!("{sender} takes itself for all members")));
         }
         require(Rule::QueryResult, &[], wrong_coverage(query));
         for node in history.nodes.iter() {
@@ -81,6 +85,7 @@ fn wrong_result(NodeResult { node, outcome, output, .. }: &NodeResult, runs: &Ru
 mod tests {
     use super::*;
     use crate::check::builder::*;
+    use crate::faults::Fault;
 
     const SECOND: Duration = Duration::from_secs(1);
 
@@ -162,6 +167,15 @@ mod tests {
         let incomplete = Query { start: Some((Duration::ZERO, NodeSet::first(3))), ..query(&[(N2, "silent", "")]) };
         assert_eq!(history().ask(Query { is_complete: false, ..incomplete.clone() }).violations(), OK);
         assert_eq!(history().ask(incomplete).violations(), [Rule::QueryResult]);
+    }
+
+    #[test]
+    fn a_node_that_starts_cut_off_does_not_query_only_itself() {
+        let alone = || query(&[(N1, "no_handler", "")]);
+        let cut_off = history().fault(Fault::Kill(N1)).isolate(N1).fault(Fault::Start(N1));
+        assert_eq!(cut_off.clone().ask(alone()).violations(), [Rule::FalseSuccess]);
+        assert_eq!(cut_off.clone().ask(Query::default()).violations(), OK);
+        assert_eq!(cut_off.fault(Fault::Heal).ask(alone()).violations(), OK);
     }
 
     #[test]

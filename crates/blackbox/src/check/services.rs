@@ -10,7 +10,6 @@ use crate::history::services::{Action, Answer, DRAINED, Event, Listing, PERMANEN
 use crate::history::{self, Entry, History, Outcome, Span};
 use crate::node::{Node, NodeSet};
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 struct Checker<'a> {
     nodes: NodeSet,
@@ -132,7 +131,7 @@ impl<'a> Checker<'a> {
     }
 
     fn check_availability(&self, entry: &'a Entry, reader: Node, answer: &Answer, verdict: &mut Verdict) {
-        if self.has_been_cut_off_since_start(reader, entry.span) {
+        if self.timeline.has_been_cut_off_since_start(reader, entry.span) {
             let finding = answer.is_ok().then(|| format!("{reader} gives a list, but has been cut off since its start"));
             self.require(verdict, Rule::ServiceSync, [entry], finding);
         }
@@ -146,15 +145,5 @@ impl<'a> Checker<'a> {
                 is_empty.then(|| format!("{reader} lists no instance of {PERMANENT}")),
             );
         }
-    }
-
-    /// Whether the process that answered a request had been separated from all other nodes since it started.
-    fn has_been_cut_off_since_start(&self, node: Node, request: Span) -> bool {
-        let last_stop = self.timeline.stops(node).filter(|stop| stop.end < request.start).last();
-        let since = last_stop.map_or(Duration::MAX, |stop| stop.end);
-        self.timeline.faults(Fault::Start(node)).find(|start| start.start >= since).is_some_and(|start| {
-            let span = Span { start: start.start, end: request.end };
-            self.nodes.without(node).iter().all(|peer| self.timeline.are_separated(node, peer, span))
-        })
     }
 }

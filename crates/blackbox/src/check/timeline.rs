@@ -3,6 +3,7 @@
 use crate::faults::Fault;
 use crate::history::{ClusterEvent, Entry, History, Span};
 use crate::node::{Node, NodeSet};
+use std::time::Duration;
 
 /// How many of the most recent faults the evidence shows.
 const FAULTS_SHOWN: usize = 6;
@@ -45,6 +46,16 @@ impl<'a> Timeline<'a> {
             let healed = self.faults(Fault::Heal).find(|heal| heal.end > entry.span.end);
             let lasts = entry.span.end < span.start && healed.is_none_or(|heal| heal.start > span.end);
             lasts && left.union(*right) == self.nodes && left.contains(a) != left.contains(b)
+        })
+    }
+
+    /// Whether the process that answered a request had been separated from all other nodes since it started.
+    pub(super) fn has_been_cut_off_since_start(&self, node: Node, request: Span) -> bool {
+        let last_stop = self.stops(node).filter(|stop| stop.end < request.start).last();
+        let since = last_stop.map_or(Duration::MAX, |stop| stop.end);
+        self.faults(Fault::Start(node)).find(|start| start.start >= since).is_some_and(|start| {
+            let span = Span { start: start.start, end: request.end };
+            self.nodes.without(node).iter().all(|peer| self.are_separated(node, peer, span))
         })
     }
 

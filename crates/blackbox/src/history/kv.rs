@@ -38,6 +38,8 @@ pub(crate) enum Interface {
     Watch,
     /// An HTTP request directly after `/readyz` passed.
     AfterReady,
+    /// An HTTP put with `If-None-Match: *`.
+    CreateOnly,
 }
 
 #[derive(Clone, Debug)]

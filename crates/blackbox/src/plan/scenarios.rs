@@ -1,7 +1,10 @@
 //! The kinds of episode.
 //!
-//! Every scenario leaves at least one replica intact, so that replicated data must survive. Two nodes without data run at the
-//! same time only while they can reach a replica, because otherwise they are allowed to found a new cluster.
+//! Every scenario leaves at least one replica intact, so that replicated data must survive.
+
+mod lifecycle;
+
+pub(super) use lifecycle::SEED;
 
 use super::Step;
 use crate::faults::Fault::{self, *};
@@ -29,15 +32,19 @@ pub(super) struct Scenario {
 
 pub(crate) const POWER_CUT: &str = "power-cut";
 pub(super) const KEY_ROTATION: &str = "key-rotation";
+pub(super) const PARTIAL_RETURN: &str = "partial-return";
 pub(super) const EVENT_FLOOD: &str = "event-flood";
 
-pub(super) static SCENARIOS: [Scenario; 16] = [
+pub(super) static SCENARIOS: [Scenario; 19] = [
     Scenario { name: "crash", needs_disk: false, workload: None, script: crash },
     Scenario { name: "pause", needs_disk: false, workload: None, script: pause },
     Scenario { name: "partition", needs_disk: false, workload: None, script: partition },
     Scenario { name: "blocked-udp", needs_disk: false, workload: None, script: |script| firewall(script, BlockUdp) },
     Scenario { name: "blocked-tcp", needs_disk: false, workload: None, script: |script| firewall(script, BlockTcp) },
     Scenario { name: "replacement", needs_disk: false, workload: None, script: replacement },
+    Scenario { name: "rebuilt-seed", needs_disk: false, workload: None, script: lifecycle::rebuilt_seed },
+    Scenario { name: PARTIAL_RETURN, needs_disk: true, workload: None, script: lifecycle::partial_return },
+    Scenario { name: "scale-up", needs_disk: false, workload: None, script: lifecycle::scale_up },
     Scenario { name: "graceful-leave", needs_disk: false, workload: None, script: graceful_leave },
     Scenario { name: "rolling-restart", needs_disk: false, workload: None, script: rolling_restart },
     Scenario { name: "instant-restart", needs_disk: false, workload: None, script: instant_restart },
@@ -108,7 +115,7 @@ fn replacement(script: &mut Script<'_>) {
     let peers = script.nodes.without(node);
     script.slow_down(node);
     script.destroy(node);
-    match script.rng.u8(..6) {
+    match script.rng.u8(..7) {
         0 => {
             script.isolate(node);
             script.inject(Start(node));
@@ -136,6 +143,14 @@ fn replacement(script: &mut Script<'_>) {
             script.each(peers, Pause);
             script.wait(2000..6000);
             script.each(peers, Resume);
+        }
+        5 => {
+            let second = script.pick(peers);
+            let pair = NodeSet::of(node).with(second);
+            script.destroy(second);
+            script.inject(Partition(pair, script.nodes.difference(pair)));
+            script.each(pair, Start);
+            script.wait(4000..6000);
         }
         _ => {
             let second = script.pick(peers);

@@ -3,6 +3,7 @@
 //! | keys below `kv/` | use |
 //! |---|---|
 //! | `bulk/` | the initial data, which makes a bootstrap take a while; some are deleted later |
+//! | `fixed` | written at the start; create-only writes try to replace it |
 //! | `once/` | written once, alone or in a batch; some are deleted later |
 //! | `hot/` | overwritten and deleted at all nodes |
 //! | `ordered/` | as `hot/`, but never at a node whose clock is stepped |
@@ -29,6 +30,7 @@ use value::Size;
 use watch::Watcher;
 
 const PREFIX: &str = "kv/";
+const FIXED_KEY: &str = "kv/fixed";
 /// The initial data is 10 batches of 15 values of 8 KiB: 1.2 MB.
 const BULK_BATCHES: usize = 10;
 const BULK_BATCH_KEYS: usize = 15;
@@ -144,6 +146,7 @@ impl Workload for KvWorkload {
             api.write(Interface::Http, mutations.collect(), 1);
         }
         api.write(Interface::Http, vec![self.put(self.new_key("lease"), Size::Small, Some(LEASE_TTL))], 1);
+        api.write(Interface::Http, vec![self.put(FIXED_KEY.into(), Size::Small, None)], 1);
     }
 
     fn operate(&self, cx: &Context, node: Node, rng: &mut Rng) {
@@ -157,6 +160,12 @@ impl Workload for KvWorkload {
 
     fn on_ready(&self, cx: &Context, node: Node) {
         Api::new(cx, node).read(Interface::AfterReady, Scope::Prefix(PREFIX.into()));
+    }
+
+    fn challenge(&self, cx: &Context, node: Node) {
+        let api = Api::new(cx, node);
+        api.write(Interface::CreateOnly, vec![self.put(FIXED_KEY.into(), Size::Small, None)], 1);
+        api.read(Interface::Http, Scope::Key(FIXED_KEY.into()));
     }
 
     fn publish(&self, cx: &Context, node: Node) -> Vec<Publication> {

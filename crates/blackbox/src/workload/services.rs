@@ -45,6 +45,10 @@ impl Workload for ServicesWorkload {
         register_fixed(cx, node);
     }
 
+    fn challenge(&self, cx: &Context, node: Node) {
+        read(cx, node);
+    }
+
     /// A node that has only just started is the most likely to give an incomplete list.
     fn publish(&self, cx: &Context, node: Node) -> Vec<Publication> {
         read(cx, node);

@@ -383,3 +383,17 @@ rule incomplete-replica: a new or repaired node answers only when it has all rep
 ";
     assert_eq!(text, expected);
 }
+
+#[test]
+fn a_create_only_write_does_not_replace_a_value() {
+    let create = |history: Builder, outcome| {
+        let mutations = vec![Mutation { key: KEY.into(), value: Some(9), ttl: None }];
+        history.kv(Event::Write(Write { node: N1, interface: Interface::CreateOnly, mutations, outcome })).violated()
+    };
+    let rebuild = |history: Builder| history.fault(Wipe(N1)).fault(Start(N1));
+    let replicated = history().put(N2, 1, 3);
+    assert_eq!(create(rebuild(replicated.clone()), acknowledged(9, 1)), [Rule::CreateOnly]);
+    assert_eq!(create(rebuild(replicated.clone()), WriteOutcome::Refused("412".into())), OK);
+    assert_eq!(create(rebuild(replicated.delete(N2, 2, 3)), acknowledged(9, 1)), OK);
+    assert_eq!(create(rebuild(history().put(N2, 1, 1)), acknowledged(9, 1)), OK, "its donor may lack the value");
+}

@@ -13,8 +13,8 @@ use std::time::Duration;
 const ACK_WAIT: &str = "1s";
 /// Smaller than a full listing, so that pagination is used.
 const PAGE_KEYS: usize = 200;
-/// The problem code of a node that is not synced.
-const NOT_SYNCED: &str = "not-whole";
+/// The problem codes of a node that has no complete replica, and of one that has not found its cluster.
+const NOT_SYNCED: [&str; 2] = ["not-whole", "not-synced"];
 const EXIT_NOT_FOUND: i32 = 6;
 const EXIT_CONFLICT: i32 = 7;
 
@@ -34,6 +34,9 @@ impl<'a> Api<'a> {
         let start = self.cx.history.now();
         let outcome = match (interface, mutations.as_slice()) {
             (Interface::Cli, [mutation]) => self.write_cli(mutation, ack),
+            (Interface::CreateOnly, [Mutation { key, value: Some(id), .. }]) => {
+                write_outcome(self.cx.client.create(self.node, &format!("/v1/kv/{key}"), value::text(*id).as_bytes()), 1)
+            }
             _ => write_outcome(self.write_http(&mutations, ack), ack),
         };
         let is_refused = matches!(outcome, WriteOutcome::Refused(_));
@@ -176,7 +179,7 @@ fn write_outcome(result: Result<Response, HttpError>, ack: usize) -> WriteOutcom
         Ok(response) if response.status == 200 => acknowledgement(&response.json(), ack),
         Ok(response) => {
             let (status, code) = (response.status, response.problem_code());
-            let is_refused = matches!(status, 400..500 | 507) || code == NOT_SYNCED;
+            let is_refused = matches!(status, 400..500 | 507) || NOT_SYNCED.contains(&code.as_str());
             let reason = format!("{status} {code}");
             if is_refused { WriteOutcome::Refused(reason) } else { WriteOutcome::Unknown(reason) }
         }
@@ -187,7 +190,7 @@ fn write_outcome(result: Result<Response, HttpError>, ack: usize) -> WriteOutcom
 
 fn read_failure(result: Result<Response, HttpError>) -> ReadOutcome {
     match result {
-        Ok(response) if response.problem_code() == NOT_SYNCED => ReadOutcome::Unavailable,
+        Ok(response) if NOT_SYNCED.contains(&response.problem_code().as_str()) => ReadOutcome::Unavailable,
         Ok(response) => ReadOutcome::Failed(format!("{} {}", response.status, response.problem_code())),
         Err(error) => ReadOutcome::Failed(error.to_string()),
     }
