@@ -251,6 +251,9 @@ pub struct ReplicaStatus {
     pub members: Vec<String>,
     /// The members that hold an independently created database.
     pub apart: Vec<String>,
+    /// Whether an operator has accepted this replica as complete since the agent started. Absent if not.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub accepted: bool,
 }
 
 /// The result of a merge.

@@ -15,6 +15,7 @@ use bruit::stacks::lifecycle::Departure;
 use bruit::{Event, Events, Node, Stopped, lifecycle};
 use bruit_http::connections;
 use bruit_observer::Observer;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, SystemTime};
 use tokio::sync::watch;
@@ -50,6 +51,8 @@ pub struct Agent {
     pub(super) standing_queries: StandingQueries,
     /// The file with the writes that an automatic merge of databases has discarded.
     pub(super) lost_file: LostFile,
+    /// Whether an operator has accepted the replica of the key-value store as complete.
+    pub(super) is_replica_accepted: AtomicBool,
     /// The queries that await the answer of a connected handler.
     pub(super) pending_queries: PendingQueries,
     /// Forwards requests to the owners of their keys, if `forward` is set.
@@ -88,6 +91,7 @@ impl Agent {
             started_at: SystemTime::now(),
             standing_queries: StandingQueries::default(),
             lost_file: LostFile::default(),
+            is_replica_accepted: AtomicBool::new(false),
             pending_queries: PendingQueries::default(),
             dns: OnceLock::new(),
             tags,

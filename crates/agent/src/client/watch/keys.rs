@@ -78,8 +78,11 @@ impl<'a> Source<'a> {
         }
         // An agent that restarts without seeds or a data directory has an empty database of its own until a member contacts it.
         let is_replicated = !status.members.is_empty();
-        if !is_replicated && self.replicated.as_ref().is_some_and(|id| *id != status.id) {
-            return Err(unavailable("the agent has lost its replica and has not received the cluster's database yet"));
+        if !is_replicated && !status.accepted && self.replicated.as_ref().is_some_and(|id| *id != status.id) {
+            return Err(unavailable(
+                "the agent has lost its replica and has not received the cluster's database yet; if no other replica is left, \
+                 restart this watch",
+            ));
         }
         self.replicated = is_replicated.then_some(status.id);
         Ok(())

@@ -17,6 +17,7 @@ use bruit_api::kv::{self as api, Merged, ReplicaStatus};
 use bruit_http::{JsonResult, Problem, Routes};
 use bruit_observer::Names;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 pub(super) fn routes() -> Routes<Arc<Agent>> {
     vec![
@@ -66,6 +67,7 @@ async fn status(State(agent): State<Arc<Agent>>) -> JsonResult<ReplicaStatus> {
         failing: status.failing,
         members: named(&status.with),
         apart: named(&status.apart),
+        accepted: agent.is_replica_accepted.load(Ordering::Relaxed),
     }))
 }
 
@@ -80,6 +82,7 @@ async fn merge(State(agent): State<Arc<Agent>>) -> JsonResult<Merged> {
         let why = "a complete replica is reachable, but its data does not fit on this agent: raise kv.max or the memory limit";
         return Err(Problem::new(StatusCode::CONFLICT, "nothing-to-merge", why));
     }
+    agent.is_replica_accepted.fetch_or(stage != Stage::Whole, Ordering::Relaxed);
     agent.node.kv().merge().await?;
     let names = Names::of(&agent.node).await?;
     let with: Vec<String> = apart.iter().filter(|_| stage == Stage::Whole).map(|peer| names.name(*peer)).collect();
