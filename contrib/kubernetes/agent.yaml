@@ -6,18 +6,16 @@
 #   kubectl rollout status statefulset/bruit
 #   kubectl exec bruit-0 -- bruit members
 #
-# This needs the image of contrib/container/Containerfile, and a default storage class. A pod is ready when it has the key-value
-# data and is in contact with another member. The first pod and the last survivor are ready alone, since the service resolves to no
-# other pod.
+# This needs the image of contrib/container/Containerfile, and a default storage class. A pod is ready when it has found the
+# cluster and has its data. docs/operations.md covers scaling and the loss of volumes.
 apiVersion: v1
 kind: Service
 metadata:
   name: bruit
 spec:
   clusterIP: None
-  # The name resolves to ready pods only. With `true` it also resolves to starting or failing pods, and the first pod is not ready
-  # until it is in contact with one of them.
-  publishNotReadyAddresses: false
+  # Pods have to find each other before they can be ready. Clients that need ready pods should use a second service.
+  publishNotReadyAddresses: true
   selector:
     app: bruit
   ports:
@@ -34,7 +32,10 @@ metadata:
   name: bruit
 spec:
   serviceName: bruit
+  # Keep `--bootstrap-expect` equal to this.
   replicas: 3
+  # Start all pods at once, because the first may need the data of the others to become ready. Updates still go one by one.
+  podManagementPolicy: Parallel
   selector:
     matchLabels:
       app: bruit
@@ -60,8 +61,12 @@ spec:
             - agent
             - --bind
             - 0.0.0.0:7946
+            # With the final dot, no lookup leaves the cluster's DNS. Replace `cluster.local` if your cluster has another domain.
             - --join
-            - bruit:7946
+            - bruit.$(POD_NAMESPACE).svc.cluster.local.:7946
+            # Pods with empty volumes form a new cluster only if no pod is missing, since that one may have the data.
+            - --bootstrap-expect
+            - "3"
             - --key-file
             - /etc/bruit/cluster.key
             - --data-dir
@@ -69,6 +74,11 @@ spec:
             # Only the metrics and the probes. The API, which serves the cluster's data, stays on the control socket.
             - --metrics
             - 0.0.0.0:9946
+          env:
+            - name: POD_NAMESPACE
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.namespace
           ports:
             - name: metrics
               containerPort: 9946

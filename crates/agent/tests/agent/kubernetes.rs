@@ -1,18 +1,16 @@
-//! Tests of the StatefulSet in `contrib/kubernetes`. Pods are simulated by processes, and the headless service by a hosts file
-//! that lists a pod only while its readiness probe succeeds.
+//! Tests of the StatefulSet in `contrib/kubernetes`. Pods are simulated by processes, and the cluster's DNS by a mock.
 #![cfg(target_os = "linux")]
 
-use crate::machine::{Agent, Machine, count_alive, skipped, text};
+use crate::machine::{Agent, Machine, assert_exit, count_alive, skipped, text};
+use crate::metrics_listener::request;
+use crate::name_server::{NameServer, SERVICE};
 use crate::wait::Deadline;
 use std::collections::BTreeMap;
-use std::io::{Read, Write};
-use std::net::TcpStream;
-use std::process::Command;
+use std::net::Ipv4Addr;
+use std::process::Output;
 use yaml_rust2::{Yaml, YamlLoader};
 
-/// A shell script that runs a program with private name resolution. Arguments: hosts file, nsswitch.conf, command line.
-const WITH_PRIVATE_HOSTS: &str =
-    r#"mount --bind "$1" /etc/hosts && mount --bind "$2" /etc/nsswitch.conf && shift 2 && exec "$@""#;
+const ALL: [u8; 3] = [0, 1, 2];
 
 /// Parses the manifest and returns the Service and the StatefulSet.
 fn manifest() -> (Yaml, Yaml) {
@@ -22,125 +20,224 @@ fn manifest() -> (Yaml, Yaml) {
     (service, set)
 }
 
-struct StatefulSet<'a> {
-    machine: &'a Machine,
-    pod: Yaml,
-    /// The first three octets of the pods' addresses.
-    net: String,
+/// Returns the command of a container in the namespace `default`, with its variables expanded.
+fn command(container: &Yaml) -> Vec<String> {
+    let variables = container["env"].as_vec().into_iter().flatten();
+    let namespaces =
+        variables.filter(|variable| variable["valueFrom"]["fieldRef"]["fieldPath"].as_str() == Some("metadata.namespace"));
+    let references: Vec<String> =
+        namespaces.map(|variable| format!("$({})", variable["name"].as_str().expect("a name"))).collect();
+    let expand = |word: &Yaml| {
+        let word = word.as_str().expect("a string").to_owned();
+        references.iter().fold(word, |word, reference| word.replace(reference, "default"))
+    };
+    container["command"].as_vec().expect("a command").iter().map(expand).collect()
+}
+
+struct Pod {
+    agent: Agent,
+    address: Ipv4Addr,
+}
+
+struct StatefulSet {
+    pods: BTreeMap<u8, Pod>,
+    container: Yaml,
+    dns: NameServer,
     key: String,
-    pods: BTreeMap<u8, Agent>,
+    last_address: Ipv4Addr,
+    machine: Machine,
 }
 
-impl StatefulSet<'_> {
-    /// Creates a set without pods or DNS records. `test` selects a separate subnet. Fails if mount namespaces are unavailable.
-    fn new(machine: &Machine, test: u8) -> Result<StatefulSet<'_>, String> {
-        let probe = ["-m", "sh", "-c", WITH_PRIVATE_HOSTS, "sh", "/etc/hosts", "/etc/nsswitch.conf", "true"];
-        let out = Command::new("unshare").args(probe).output().map_err(|e| e.to_string())?;
-        if !out.status.success() {
-            return Err(String::from_utf8_lossy(&out.stderr).trim().to_owned());
+impl StatefulSet {
+    /// Creates a set without pods. `test` selects a separate subnet.
+    fn new(test: u8) -> Option<StatefulSet> {
+        let machine = Machine::new();
+        let address = Ipv4Addr::new(127, test, (std::process::id() % 250) as u8, 1);
+        let dns = NameServer::start(&machine, address).map_err(|why| skipped("the StatefulSet", &why)).ok()?;
+        let container = manifest().1["spec"]["template"]["spec"]["containers"][0].clone();
+        Some(StatefulSet {
+            pods: BTreeMap::new(),
+            container,
+            dns,
+            key: machine.key("cluster.key"),
+            last_address: address,
+            machine,
+        })
+    }
+
+    /// Creates a set of three ready pods that have the key `colour`.
+    fn with_data(test: u8) -> Option<StatefulSet> {
+        let mut set = StatefulSet::new(test)?;
+        set.start(&ALL);
+        set.until_ready(&ALL);
+        set.put("blue");
+        Some(set)
+    }
+
+    /// Starts pods with the command from the manifest. Each gets a new address, which the service publishes only after the start.
+    fn start(&mut self, ordinals: &[u8]) {
+        for &ordinal in ordinals {
+            self.last_address = Ipv4Addr::from_bits(self.last_address.to_bits() + 1);
+            let localise = |word: &String| {
+                word.replace("0.0.0.0", &self.last_address.to_string())
+                    .replace("/etc/bruit/cluster.key", &self.key)
+                    .replace("/var/lib/bruit", &self.volume(ordinal))
+            };
+            let mut inner = self.machine.command(&[]);
+            inner.args(command(&self.container).iter().skip(1).map(localise)).args(["--node", &name(ordinal)]);
+            let agent = Agent::spawn(&mut self.dns.wrap(&inner));
+            self.pods.insert(ordinal, Pod { agent, address: self.last_address });
+            self.publish();
         }
-        std::fs::write(machine.path("nsswitch"), "hosts: files\n").expect("a file");
-        let pod = manifest().1["spec"]["template"]["spec"]["containers"][0].clone();
-        let net = format!("127.{test}.{}", std::process::id() % 250);
-        let set = StatefulSet { machine, pod, net, key: machine.key("cluster.key"), pods: BTreeMap::new() };
-        set.publish(&[]);
-        Ok(set)
     }
 
-    /// Makes the service name resolve to these pods. The file is padded to a fixed length, so readers never see it truncated.
-    fn publish(&self, pods: &[u8]) {
-        let names: String = pods.iter().map(|i| format!("{}.{i} bruit\n", self.net)).collect();
-        let mut file = std::fs::OpenOptions::new().write(true).create(true).truncate(false).open(self.machine.path("hosts"));
-        file.as_mut().expect("a file").write_all(format!("{names:\n<1000}").as_bytes()).expect("written");
+    /// Sends a signal to pods at the same time, and waits until they have exited.
+    fn stop(&mut self, ordinals: &[u8], signal: &str) {
+        for ordinal in ordinals {
+            self.pods[ordinal].agent.signal(signal);
+        }
+        for ordinal in ordinals {
+            self.pods.remove(ordinal).expect("a running pod").agent.wait();
+        }
+        self.publish();
     }
 
-    /// Starts pod `i` on its own address, with the command from the manifest.
-    fn start(&mut self, i: u8) {
-        let words = self.pod["command"].as_vec().expect("a command").iter().map(|word| word.as_str().expect("a word"));
-        let localise = |word: &str| {
-            word.replace("0.0.0.0", &format!("{}.{i}", self.net))
-                .replace("/etc/bruit/cluster.key", &self.key)
-                .replace("/var/lib/bruit", &self.machine.path(&format!("volume-{i}")))
-        };
-        let words: Vec<String> = words.skip(1).map(localise).collect();
-        let mut words: Vec<&str> = words.iter().map(String::as_str).collect();
-        let name = format!("bruit-{i}");
-        words.extend(["--node", &name, "--profile", "local"]);
-        let inner = self.machine.command(&words);
-        let mut command = Command::new("unshare");
-        command.args(["-m", "sh", "-c", WITH_PRIVATE_HOSTS, "sh", &self.machine.path("hosts"), &self.machine.path("nsswitch")]);
-        command.arg(inner.get_program()).args(inner.get_args()).env("XDG_RUNTIME_DIR", &self.machine.0);
-        self.pods.insert(i, Agent::spawn(&mut command));
+    fn publish(&self) {
+        self.dns.publish(self.pods.values().map(|pod| pod.address).collect());
     }
 
-    /// Runs the manifest's readiness probe against pod `i`.
-    fn is_ready(&self, i: u8) -> bool {
-        let probe = &self.pod["readinessProbe"]["httpGet"];
-        let at = format!("{}.{i}:{}", self.net, probe["port"].as_i64().expect("a port"));
-        let mut stream = TcpStream::connect(&at).expect("the server accepts connections");
-        let path = probe["path"].as_str().expect("a path");
-        write!(stream, "GET {path} HTTP/1.1\r\nHost: {at}\r\nConnection: close\r\n\r\n").expect("sent");
-        let mut response = String::new();
-        stream.read_to_string(&mut response).expect("a response");
-        response.starts_with("HTTP/1.1 200 ")
+    fn volume(&self, ordinal: u8) -> String {
+        self.machine.path(&format!("volume-{ordinal}"))
     }
 
-    /// Publishes the ready pods in the hosts file until pod `i` is ready.
+    fn lose_volume(&self, ordinal: u8) {
+        std::fs::remove_dir_all(self.volume(ordinal)).expect("a volume");
+    }
+
+    /// Runs the manifest's readiness probe.
+    fn is_ready(&self, ordinal: u8) -> bool {
+        let probe = &self.container["readinessProbe"]["httpGet"];
+        let address = format!("{}:{}", self.pods[&ordinal].address, probe["port"].as_i64().expect("a port"));
+        request(&address, "GET", probe["path"].as_str().expect("a path")).0 == 200
+    }
+
     #[track_caller]
-    fn until_ready(&self, i: u8) {
+    fn until_ready(&self, ordinals: &[u8]) {
         let deadline = Deadline::new();
-        loop {
-            let ready: Vec<u8> = self.pods.keys().copied().filter(|i| self.is_ready(*i)).collect();
-            self.publish(&ready);
-            if ready.contains(&i) {
-                return;
+        for &ordinal in ordinals {
+            while !self.is_ready(ordinal) {
+                deadline.pause(format_args!("{}: {}", name(ordinal), text(&self.exec(ordinal, "health").stdout)));
             }
-            deadline.pause(format_args!("{i}: {}", text(&self.machine.bruit(&["health"]).stdout)));
+        }
+    }
+
+    /// Waits until a pod reports that it waits for more pods, and checks that it is not ready.
+    #[track_caller]
+    fn until_waiting(&self, ordinal: u8, met: u8) {
+        let expected = format!("needs 3 agents, of which {met} have met");
+        let deadline = Deadline::new();
+        while let report = text(&self.exec(ordinal, "health").stdout)
+            && !report.contains(&expected)
+        {
+            assert!(!self.is_ready(ordinal), "{report}");
+            deadline.pause(report);
+        }
+        assert!(!self.is_ready(ordinal));
+    }
+
+    fn exec(&self, ordinal: u8, line: &str) -> Output {
+        self.machine.command(&["--agent", &name(ordinal)]).args(line.split(' ')).output().expect("the command runs")
+    }
+
+    /// Writes `colour` to all running pods.
+    #[track_caller]
+    fn put(&self, colour: &str) {
+        let count = self.pods.len();
+        assert_exit(&self.exec(0, &format!("wait --replicas {count} --timeout 2m")), 0);
+        assert_exit(&self.exec(0, &format!("kv put colour {colour} --ack {count} --wait 50s")), 0);
+    }
+
+    /// Checks that each pod has the value as soon as it is ready.
+    #[track_caller]
+    fn assert_ready_with(&self, ordinals: &[u8], colour: &str) {
+        for &ordinal in ordinals {
+            self.until_ready(&[ordinal]);
+            let out = self.exec(ordinal, "kv get colour");
+            assert_eq!(text(&out.stdout).trim(), colour, "{}: {}", name(ordinal), text(&out.stderr));
         }
     }
 }
 
-#[test]
-fn pods_become_ready_in_turn_and_last_survivor_stays_ready() {
-    let machine = Machine::new();
-    let mut set = match StatefulSet::new(&machine, 78) {
-        Ok(set) => set,
-        Err(why) => return skipped("the StatefulSet", &why),
-    };
-    for i in 0..3 {
-        // A StatefulSet creates a pod only when the previous one is ready.
-        set.start(i);
-        set.until_ready(i);
-    }
-    for i in 0..3 {
-        machine.until(&["members", "--agent", &format!("bruit-{i}")], |all| count_alive(all) == 3);
-    }
-    for i in 0..2 {
-        set.pods.remove(&i);
-    }
-    machine.until(&["members", "--agent", "bruit-2"], |all| count_alive(all) == 1);
-    set.until_ready(2);
-    // A replacement pod joins the survivor.
-    set.start(0);
-    set.until_ready(0);
-    machine.until(&["members", "--agent", "bruit-0"], |all| count_alive(all) == 2);
+fn name(ordinal: u8) -> String {
+    format!("bruit-{ordinal}")
 }
 
 #[test]
-fn pod_is_not_ready_while_its_seeds_resolve_to_unjoined_peers() {
-    let machine = Machine::new();
-    let mut set = match StatefulSet::new(&machine, 79) {
-        Ok(set) => set,
-        Err(why) => return skipped("the StatefulSet", &why),
-    };
-    // Pod 1 is never started.
-    set.publish(&[0, 1]);
-    set.start(0);
-    assert!(!set.is_ready(0));
-    set.publish(&[0]);
-    set.until_ready(0);
-    // The command line reports the same readiness as the probe.
-    assert_eq!(machine.health(&["--agent", "bruit-0"])["ready"], true);
+fn pods_form_a_cluster_without_outside_dns() {
+    let Some(mut set) = StatefulSet::new(78) else { return };
+    set.start(&[0]);
+    set.until_waiting(0, 1);
+    set.start(&[1, 2]);
+    set.until_ready(&ALL);
+    set.machine.until(&["members", "--agent", "bruit-0"], |all| count_alive(all) == 3);
+    assert_eq!(set.dns.outside_queries(), [""; 0]);
+}
+
+#[test]
+fn pods_that_have_lost_their_volumes_wait_for_the_one_with_the_data() {
+    let Some(mut set) = StatefulSet::with_data(79) else { return };
+    for lost in [&[0][..], &[0, 1]] {
+        set.stop(&ALL, "-KILL");
+        for (&ordinal, met) in lost.iter().zip(1..) {
+            set.lose_volume(ordinal);
+            set.start(&[ordinal]);
+            set.until_waiting(0, met);
+        }
+        assert!(!set.exec(0, "kv put colour default --if none").status.success());
+        set.start(&ALL[lost.len()..]);
+        set.assert_ready_with(&ALL, "blue");
+        set.put("blue");
+    }
+}
+
+#[test]
+fn pods_keep_their_data_through_an_update_and_resume_at_new_addresses() {
+    let Some(mut set) = StatefulSet::with_data(81) else { return };
+    for ordinal in [2, 1, 0] {
+        set.stop(&[ordinal], "-TERM");
+        if ordinal == 1 {
+            set.lose_volume(ordinal);
+        }
+        set.start(&[ordinal]);
+        set.assert_ready_with(&[ordinal], "blue");
+    }
+    set.stop(&ALL, "-KILL");
+    set.start(&[1, 2]);
+    set.assert_ready_with(&[1, 2], "blue");
+}
+
+#[test]
+fn the_set_scales_down_to_one_pod_and_up_again() {
+    let Some(mut set) = StatefulSet::with_data(82) else { return };
+    set.stop(&[1, 2], "-TERM");
+    set.assert_ready_with(&[0], "blue");
+    assert_exit(&set.exec(0, "kv put colour green"), 0);
+    // `--bootstrap-expect` is still 3, and must not hold up a pod that has its volume.
+    set.stop(&[0], "-TERM");
+    set.start(&[0]);
+    set.assert_ready_with(&[0], "green");
+    set.start(&[1, 2, 3]);
+    set.assert_ready_with(&[0, 1, 2, 3], "green");
+}
+
+#[test]
+fn the_last_survivor_stays_ready() {
+    let Some(mut set) = StatefulSet::with_data(83) else { return };
+    set.stop(&[0, 1], "-KILL");
+    set.machine.until(&["members", "--agent", "bruit-2"], |all| count_alive(all) == 1);
+    set.assert_ready_with(&[2], "blue");
+    set.start(&[0]);
+    set.assert_ready_with(&[0, 2], "blue");
 }
 
 #[test]
@@ -155,12 +252,18 @@ fn manifest_is_consistent() {
         pod["terminationGracePeriodSeconds"].as_i64().is_some_and(|s| s > 10),
         "the grace period must exceed the leave timeout"
     );
-    let command = format!("{:?}", pod["containers"][0]["command"]);
+    let command = command(&pod["containers"][0]);
+    let flag = |flag: &str| command.iter().skip_while(|word| *word != flag).nth(1).expect(flag).as_str();
     let claim = &spec["volumeClaimTemplates"][0]["metadata"]["name"];
     let mount = pod["containers"][0]["volumeMounts"].as_vec().expect("mounts").iter().find(|mount| mount["name"] == *claim);
-    assert!(command.contains(&format!("String(\"--data-dir\"), {:?}", mount.expect("a volume")["mountPath"])), "{command}");
+    assert_eq!(Some(flag("--data-dir")), mount.expect("a volume")["mountPath"].as_str());
+    assert_eq!(SERVICE.split('.').next(), name.as_str());
     for port in service["spec"]["ports"].as_vec().expect("ports") {
-        let (host, port) = (name.as_str().expect("a name"), port["port"].as_i64().expect("a port"));
-        assert!(command.contains(&format!("\"{host}:{port}\"")) && command.contains(&format!("\"0.0.0.0:{port}\"")), "{command}");
+        let port = port["port"].as_i64().expect("a port");
+        assert_eq!([flag("--join"), flag("--bind")], [format!("{SERVICE}.:{port}"), format!("0.0.0.0:{port}")]);
     }
+    assert_eq!(flag("--bootstrap-expect").parse().ok(), spec["replicas"].as_i64());
+    // The other tests rely on these two: pods are started and published whether or not any is ready.
+    assert_eq!(spec["podManagementPolicy"].as_str(), Some("Parallel"));
+    assert_eq!(service["spec"]["publishNotReadyAddresses"].as_bool(), Some(true));
 }

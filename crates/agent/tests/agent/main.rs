@@ -35,6 +35,7 @@ mod machine;
 mod metrics;
 mod metrics_listener;
 mod monitoring;
+mod name_server;
 mod namespaces;
 mod network_faults;
 mod observe;
