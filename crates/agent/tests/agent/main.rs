@@ -18,6 +18,7 @@ mod disk;
 mod dns;
 mod encryption;
 mod events;
+mod finding_cluster;
 mod forward;
 mod forward_http;
 mod handle;

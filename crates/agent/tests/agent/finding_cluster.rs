@@ -1,0 +1,184 @@
+//! What an agent answers until it has found its cluster, and how it finds it.
+
+mod remedies;
+
+use crate::http::get;
+use crate::machine::{Agent, Machine, assert_exit, text};
+use crate::share;
+use crate::wait::Deadline;
+use serde_json::Value;
+use std::process::Output;
+
+const NAMES: [&str; 3] = ["a", "b", "c"];
+/// Every agent offers a service and takes part in the ring.
+const SETTINGS: &str = "ring = 'ready'\n[services.web]\nport = 8080\n";
+
+/// The agents `a`, `b` and `c`, each with a fixed address and a data directory.
+struct Cluster {
+    machine: Machine,
+    addresses: [String; 3],
+}
+
+impl Cluster {
+    /// Prepares the agents without starting them. `settings` are added to those of each.
+    fn new(settings: &str) -> Cluster {
+        let machine = Machine::new();
+        std::fs::write(machine.path("bruit.toml"), format!("{settings}\n{SETTINGS}")).expect("a file");
+        Cluster { machine, addresses: NAMES.map(|_| share::address()) }
+    }
+
+    fn address(&self, name: &str) -> &str {
+        &self.addresses[NAMES.iter().position(|other| *other == name).expect("a known name")]
+    }
+
+    /// Returns the command line of an agent.
+    fn arguments(&self, name: &str, seeds: &[&str]) -> Vec<String> {
+        let settings = self.machine.path("bruit.toml");
+        let data = self.machine.path(name);
+        let own = ["agent", "--node", name, "--bind", self.address(name), "-c", &settings, "--data-dir", &data];
+        own.into_iter().chain(seeds.iter().flat_map(|seed| ["--join", self.address(seed)])).map(str::to_owned).collect()
+    }
+
+    fn start(&self, name: &str, seeds: &[&str]) -> Agent {
+        Agent::spawn(self.machine.command(&[]).args(self.arguments(name, seeds)))
+    }
+
+    /// Starts all agents with one seed, and waits until each has all services and the key `config`.
+    fn form(&self, seed: &str) -> [Agent; 3] {
+        let agents = NAMES.map(|name| self.start(name, &[seed]));
+        for name in NAMES {
+            self.succeed(name, "wait --ready --replicas 3 --ring-members 3 --service web --instances 3 --timeout 2m");
+        }
+        self.succeed("a", "kv put config production --ack 3 --wait 50s");
+        agents
+    }
+
+    /// Runs a command line whose arguments are separated by spaces.
+    fn run(&self, name: &str, line: &str) -> Output {
+        self.machine.command(&["--agent", name]).args(line.split(' ')).output().expect("the command runs")
+    }
+
+    #[track_caller]
+    fn succeed(&self, name: &str, line: &str) -> String {
+        let out = self.run(name, line);
+        assert_exit(&out, 0);
+        text(&out.stdout).trim().to_owned()
+    }
+
+    /// Waits until a health check fails with a message that contains `cause`, and returns the whole report.
+    #[track_caller]
+    fn until_problem(&self, name: &str, check: &str, cause: &str) -> Value {
+        let deadline = Deadline::new();
+        loop {
+            let health = self.machine.health(&["--agent", name]);
+            if health["problems"][check].as_str().is_some_and(|problem| problem.contains(cause)) {
+                return health;
+            }
+            deadline.pause(format_args!("{check} does not fail with {cause:?}: {health}"));
+        }
+    }
+}
+
+fn leave(agent: Agent) {
+    agent.signal("-TERM");
+    agent.wait();
+}
+
+#[test]
+fn a_rebuilt_seed_gets_the_data_of_its_peers_before_it_answers() {
+    let cluster = Cluster::new("");
+    let [mut a, _b, _c] = cluster.form("a");
+    for seeds in [&["a"][..], &[]] {
+        drop(a);
+        cluster.succeed("b", "force-leave a --prune");
+        cluster.machine.until(&["members", "--agent", "c"], |all| all.as_array().is_some_and(|all| all.len() == 2));
+        std::fs::remove_dir_all(cluster.machine.path("a")).expect("a data directory");
+        a = cluster.start("a", seeds);
+        let deadline = Deadline::new();
+        loop {
+            let is_ready = cluster.machine.health(&["--agent", "a"])["ready"] == true;
+            assert!(!cluster.run("a", "kv put config default --if none").status.success());
+            let (status, body) = get(&cluster.machine, "/v1/kv/config");
+            assert!(body == "production" || (status == 503 && !is_ready), "{status} {body}");
+            if is_ready {
+                break;
+            }
+            deadline.pause(body);
+        }
+        assert_eq!(cluster.succeed("c", "kv get config"), "production");
+    }
+}
+
+#[test]
+fn an_agent_that_has_not_reached_its_seed_gives_no_false_answer() {
+    let cluster = Cluster::new("");
+    let _a = cluster.start("a", &["b"]);
+    let _handler = Agent::spawn_silent(cluster.machine.command(&["handle", "query:deploy", "--agent", "a"]).args(["--", "true"]));
+    cluster.until_problem("a", "joined", "no seed");
+    cluster.succeed("a", "agg set load 1");
+    let requests = ["query deploy --timeout 1s", "event deploy --wait all --timeout 1s", "agg get load"];
+    for line in requests {
+        let out = cluster.run("a", line);
+        assert!(!out.status.success() && text(&out.stderr).contains("no seed"), "{line}: {out:?}");
+    }
+    let unknown = ["/v1/members/c", "/v1/kv/config", "/v1/state/keys/absent"];
+    for path in unknown.into_iter().chain(["/v1/services/web", "/v1/ring/keys/any"]) {
+        let (status, body) = get(&cluster.machine, path);
+        let code = if path.starts_with("/v1/kv") { "not-whole" } else { "not-synced" };
+        assert!(status == 503 && body.contains(code), "{path}: {status} {body}");
+    }
+
+    let _b = cluster.start("b", &[]);
+    cluster.succeed("a", "wait --timeout 2m");
+    for path in unknown {
+        assert_eq!(get(&cluster.machine, path).0, 404, "{path}");
+    }
+    cluster.succeed("a", "event deploy --wait all --timeout 30s");
+}
+
+#[test]
+fn agents_that_knew_each_other_resume_without_their_seed() {
+    let cluster = Cluster::new("");
+    for agent in cluster.form("a").into_iter().rev() {
+        leave(agent);
+    }
+    let _agents = ["c", "b"].map(|name| cluster.start(name, &["a"]));
+    for name in ["b", "c"] {
+        cluster.succeed(name, "wait --ready --service web --instances 2 --ring-members 2 --timeout 2m");
+        assert_eq!(cluster.succeed(name, "kv get config"), "production");
+    }
+}
+
+#[test]
+fn bootstrap_expect_delays_a_new_cluster_but_no_restart_or_join() {
+    let cluster = Cluster::new("bootstrap_expect = 3");
+    let [a, b] = ["a", "b"].map(|name| cluster.start(name, &["a"]));
+    for name in ["a", "b"] {
+        assert_eq!(cluster.until_problem(name, "joined", "needs 3 agents, of which 2 have met")["ready"], false);
+    }
+    // The two have each other on disk now, which does not make them a cluster.
+    drop(b);
+    let b = cluster.start("b", &["a"]);
+    assert_eq!(cluster.until_problem("b", "joined", "of which 2 have met")["ready"], false);
+    assert!(!cluster.run("b", "kv put config early").status.success());
+
+    let c = cluster.start("c", &["a"]);
+    for name in NAMES {
+        cluster.succeed(name, "wait --ready --members 3 --timeout 2m");
+    }
+    for agent in [c, b, a] {
+        leave(agent);
+    }
+    let _a = cluster.start("a", &["a"]);
+    cluster.succeed("a", "wait --timeout 2m");
+    std::fs::remove_dir_all(cluster.machine.path("b")).expect("a data directory");
+    let _b = cluster.start("b", &["a"]);
+    cluster.succeed("b", "wait --ready --members 2 --timeout 2m");
+}
+
+#[test]
+fn bootstrap_expect_is_refused_with_partial_membership() {
+    let out = Machine::new().bruit(&["config", "validate", "--membership", "partial", "--bootstrap-expect", "3"]);
+    assert_exit(&out, 78);
+    assert!(text(&out.stderr).contains("`bootstrap_expect` requires full membership"), "{out:?}");
+}
