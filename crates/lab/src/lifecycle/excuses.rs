@@ -1,6 +1,6 @@
 //! The situations that a node cannot tell from another one, in which its answer would be right. Nothing else excuses an answer.
 //!
-//! `docs/simulator.md` has the same list.
+//! `docs/lifecycle.md` has the same list.
 
 use super::scenario::Storage;
 use super::truth::Truth;
