@@ -1,12 +1,13 @@
 //! Snapshots of the member list, of the ring and of a service.
 
-use super::session::{Session, unavailable};
+use super::session::{ProcessId, Session, unavailable};
 use super::{COALESCE_INTERVAL, Publisher, REFRESH_INTERVAL};
 use crate::client::http::EventStream;
 use crate::client::{AGENT_STOPPED, Failure, HEALTH_PATH, members};
 use bruit::Filter;
 use bruit_api::activity::ActivityKind;
 use bruit_api::health::Health;
+use bruit_api::kv::ReplicaStatus;
 use bruit_api::membership::{Member, MemberStatus};
 use bruit_api::ring::Ring;
 use bruit_api::service::{Instance, Instances};
@@ -18,6 +19,8 @@ use tokio::time::{Instant, timeout_at};
 pub(super) struct Source<'a> {
     subject: Subject<'a>,
     filter: Filter,
+    /// The process of the agent at the last snapshot, if it had a live peer.
+    had_peers: Option<ProcessId>,
 }
 
 enum Subject<'a> {
@@ -28,19 +31,19 @@ enum Subject<'a> {
 
 impl<'a> Source<'a> {
     pub(super) fn members(filter: Filter, status: Option<&'a str>) -> Source<'a> {
-        Source { subject: Subject::Members { status }, filter }
+        Source { subject: Subject::Members { status }, filter, had_peers: None }
     }
 
     pub(super) fn ring(filter: Filter) -> Source<'a> {
-        Source { subject: Subject::Ring, filter }
+        Source { subject: Subject::Ring, filter, had_peers: None }
     }
 
     pub(super) fn service(name: &'a str) -> Source<'a> {
-        Source { subject: Subject::Service(name), filter: Filter::all() }
+        Source { subject: Subject::Service(name), filter: Filter::all(), had_peers: None }
     }
 
     /// Publishes snapshots for as long as the agent can be relied on.
-    pub(super) async fn follow(&self, session: &Session<'_>, publisher: &mut Publisher) -> Result<Infallible, Failure> {
+    pub(super) async fn follow(&mut self, session: &Session<'_>, publisher: &mut Publisher) -> Result<Infallible, Failure> {
         // The stream is opened first, so that no change falls between a read and the stream.
         let mut events = session.stream("/v1/stream").await?;
         loop {
@@ -49,16 +52,16 @@ impl<'a> Source<'a> {
         }
     }
 
-    async fn read(&self, session: &Session<'_>) -> Result<Value, Failure> {
+    async fn read(&mut self, session: &Session<'_>) -> Result<Value, Failure> {
         if let Subject::Service(name) = self.subject {
-            return Self::read_service(session, name).await;
+            return self.read_service(session, name).await;
         }
         // The agent may become synced, or cease to be, while the data is read. So it is checked before and after.
         check_synced(&session.get(HEALTH_PATH).await?)?;
         let mut members: Vec<Member> = session.get("/v1/members").await?;
         let ring: Option<Ring> = if let Subject::Ring = self.subject { Some(session.get("/v1/ring").await?) } else { None };
         check_synced(&session.get(HEALTH_PATH).await?)?;
-        session.verify().await?;
+        self.check_same_cluster(session, &members).await?;
 
         // Most suspicions are refuted within a second, which is no reason to reconfigure anything.
         for suspect in members.iter_mut().filter(|member| member.status == MemberStatus::Suspect) {
@@ -72,11 +75,27 @@ impl<'a> Source<'a> {
     }
 
     /// The agent itself refuses the request until it is synced.
-    async fn read_service(session: &Session<'_>, name: &str) -> Result<Value, Failure> {
+    async fn read_service(&mut self, session: &Session<'_>, name: &str) -> Result<Value, Failure> {
+        let members: Vec<Member> = session.get("/v1/members").await?;
         let listing: Instances = session.get(&format!("/v1/services/{name}?healthy=true")).await?;
-        session.verify().await?;
+        self.check_same_cluster(session, &members).await?;
         let describe = |i: &Instance| json!({ "node": i.node, "address": i.address, "port": i.port, "tags": i.tags });
         Ok(listing.instances.iter().map(describe).collect())
+    }
+
+    /// Rejects the view of an agent that has started a new cluster by itself. It could not tell the loss of its disk from a first
+    /// start, but this watch has seen its peers.
+    async fn check_same_cluster(&mut self, session: &Session<'_>, members: &[Member]) -> Result<(), Failure> {
+        let has_forgotten = members.len() == 1 && self.had_peers.is_some_and(|earlier| earlier != session.process);
+        if has_forgotten && !session.get::<ReplicaStatus>("/v1/database").await?.accepted {
+            return Err(unavailable(
+                "the agent has restarted and has not found the other members yet; if they are gone for good, restart this watch",
+            ));
+        }
+        session.verify().await?;
+        let live = members.iter().filter(|member| matches!(member.status, MemberStatus::Alive | MemberStatus::Suspect));
+        self.had_peers = (live.count() > 1).then_some(session.process);
+        Ok(())
     }
 
     /// Returns shortly after an event that may change the snapshot, or after [`REFRESH_INTERVAL`].

@@ -170,6 +170,9 @@ fn restart_alone(seed: &str) {
     let _a = cluster.start("a", &[seed]);
     let health = watches.until_cut_off();
     assert!(health["ready"] == false && health["checks"]["catalog"] == false, "{health}");
+    for path in ["/v1/members/d", "/v1/state/keys/zone?node=b"] {
+        assert_eq!(crate::http::get(&cluster.machine, path).0, 503, "{path}");
+    }
     follow(&cluster, "a", &advice(&health, "connected"));
     watches.until_serving("a");
 }
@@ -226,4 +229,23 @@ fn a_wiped_agent_whose_peers_are_gone_starts_again() {
     assert_eq!(health["ready"], false, "{health}");
     follow(&cluster, "a", &advice(&health, "whole"));
     watches.until_serving("a");
+}
+
+#[test]
+fn watches_of_a_wiped_seed_whose_peers_are_gone_are_restarted() {
+    let cluster = Cluster::new("");
+    let watches = Watches::start(&cluster);
+    let agents = cluster.form("a");
+    watches.until_serving("abc");
+    drop(agents);
+    fs::remove_dir_all(cluster.machine.path("a")).expect("a data directory");
+    let _a = cluster.start("a", &["a"]);
+    let deadline = Deadline::new();
+    for subject in SUBJECTS {
+        while !fs::read_to_string(file(&cluster, subject, "log")).expect("a file").contains("restart this watch") {
+            deadline.pause(format_args!("the advice of watch {subject}"));
+        }
+    }
+    drop(watches);
+    Watches::start(&cluster).until_serving("a");
 }
