@@ -29,9 +29,18 @@ type Cx<'a, 'b> = &'a mut Context<'b, Kv>;
 /// The tunnels, and the handshakes that may need one.
 #[derive(Debug, Default)]
 pub(crate) struct Tunnels {
-    /// The peers that have not answered a handshake by datagram, and when the first one was sent.
-    unanswered: BTreeMap<PeerId, Time>,
+    /// The peers that have not answered a handshake by datagram.
+    unanswered: BTreeMap<PeerId, Unanswered>,
     streams: BTreeMap<StreamId, Tunnel>,
+    is_network_slow: bool,
+}
+
+#[derive(Debug)]
+struct Unanswered {
+    /// When the first handshake was sent.
+    since: Time,
+    /// Whether there is other evidence that the peer's UDP is blocked.
+    is_suspected: bool,
 }
 
 #[derive(Debug)]
@@ -62,13 +71,12 @@ impl Tunnel {
 }
 
 impl Tunnels {
-    fn stream_to(&self, peer: PeerId) -> Option<StreamId> {
-        self.streams.iter().rfind(|(_, tunnel)| tunnel.peer == peer && tunnel.stage == Stage::Open).map(|(stream, _)| *stream)
+    pub(crate) fn set_network_slow(&mut self, is_slow: bool) {
+        self.is_network_slow = is_slow;
     }
 
-    /// Returns `true` if `peer` has a tunnel, or is being tested for one.
-    pub(crate) fn covers(&self, peer: PeerId) -> bool {
-        self.unanswered.contains_key(&peer) || self.has_stream_to(peer)
+    fn stream_to(&self, peer: PeerId) -> Option<StreamId> {
+        self.streams.iter().rfind(|(_, tunnel)| tunnel.peer == peer && tunnel.stage == Stage::Open).map(|(stream, _)| *stream)
     }
 
     fn has_stream_to(&self, peer: PeerId) -> bool {
@@ -86,8 +94,19 @@ impl Tunnels {
     /// Records that a handshake has been sent to `peer`.
     pub(crate) fn expect_answer(&mut self, peer: PeerId, now: Time) {
         if !self.has_stream_to(peer) {
-            self.unanswered.entry(peer).or_insert(now);
+            self.unanswered.entry(peer).or_insert(Unanswered { since: now, is_suspected: false });
         }
+    }
+
+    /// Records evidence that the UDP of `peer` is blocked. Returns whether that needs a handshake, because the peer has no tunnel
+    /// and is not being tested.
+    pub(crate) fn suspect(&mut self, peer: PeerId, now: Time) -> bool {
+        let is_new = !self.unanswered.contains_key(&peer) && !self.has_stream_to(peer);
+        self.expect_answer(peer, now);
+        if let Some(unanswered) = self.unanswered.get_mut(&peer) {
+            unanswered.is_suspected = true;
+        }
+        is_new
     }
 
     /// Records the arrival of a message. Returns the origin to handle it with, or `None` if it only ends a tunnel.
@@ -162,7 +181,10 @@ impl Tunnels {
     }
 
     fn open_overdue(&mut self, cx: Cx<'_, '_>) {
-        let mut overdue: Vec<(Time, PeerId)> = self.unanswered.iter().map(|(peer, since)| (*since, *peer)).collect();
+        if self.is_network_slow {
+            self.unanswered.retain(|_, unanswered| unanswered.is_suspected);
+        }
+        let mut overdue: Vec<(Time, PeerId)> = self.unanswered.iter().map(|(peer, it)| (it.since, *peer)).collect();
         overdue.retain(|(since, _)| cx.now.since(*since) >= DATAGRAM_TIMEOUT);
         overdue.sort_unstable();
         let room = (2 * MAX_TUNNELS).saturating_sub(self.streams.len());

@@ -78,6 +78,7 @@ pub type Listener = Box<dyn FnMut(Status) + Send>;
 
 /// The only timer of the lifecycle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
 pub enum Timer {
     /// The earliest deadline has passed.
     Wake,
@@ -150,6 +151,16 @@ impl Lifecycle {
     /// Returns whether every seed has been resolved, and is this node or a live member.
     pub(crate) fn has_reached_seeds(&self) -> bool {
         self.seeds.is_resolved() && !self.seeds.has_missing()
+    }
+
+    /// Returns whether the node is searching, or has no peer yet and was told to join a cluster.
+    pub(crate) fn is_joining(&self, swim: &Swim) -> bool {
+        self.is_searching() || self.link.is_joining(swim)
+    }
+
+    /// Returns whether the name of a seed does not exist.
+    pub fn has_unknown_seed(&self) -> bool {
+        self.seeds.is_resolved() && self.seeds.has_vacant_name()
     }
 
     pub(crate) fn is_searching(&self) -> bool {

@@ -1,7 +1,7 @@
 //! The HTTP API: status codes, problem details, and conformance to the OpenAPI document.
 
 use crate::http::{connect, get, post};
-use crate::machine::{Machine, count_alive};
+use crate::machine::{Machine, assert_exit, count_alive};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Write};
@@ -10,6 +10,7 @@ use std::io::{BufRead, BufReader, Write};
 fn routes_return_expected_statuses_and_problems() {
     let machine = Machine::new();
     let (_a, _) = machine.start("a", &["--tag", "role=web"]);
+    assert_exit(&machine.bruit(&["wait", "--timeout", "2m", "--agent", "a"]), 0);
     for path in
         ["/v1/info", "/v1/members", "/v1/members?status=alive", "/v1/members/a", "/v1/health", "/livez", "/readyz", "/metrics"]
     {

@@ -116,7 +116,7 @@ fn an_agent_that_has_not_reached_its_seed_gives_no_false_answer() {
     let _handler = Agent::spawn_silent(cluster.machine.command(&["handle", "query:deploy", "--agent", "a"]).args(["--", "true"]));
     cluster.until_problem("a", "joined", "no seed");
     cluster.succeed("a", "agg set load 1");
-    let requests = ["query deploy --timeout 1s", "event deploy --wait all --timeout 1s", "agg get load"];
+    let requests = ["query deploy --timeout 1s", "event deploy --wait all --timeout 1s", "agg get load", "reachability"];
     for line in requests {
         let out = cluster.run("a", line);
         assert!(!out.status.success() && text(&out.stderr).contains("no seed"), "{line}: {out:?}");

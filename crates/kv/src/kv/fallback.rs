@@ -11,10 +11,15 @@ impl Kv {
     /// `peer` may be a member that is not among the peers, because its announcement of the store cannot arrive. If it answers, it
     /// is [unlisted](Kv::take_unlisted).
     pub fn test_datagrams(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
-        if !self.tunnels.covers(peer) {
-            self.tunnels.expect_answer(peer, cx.now);
+        if self.tunnels.suspect(peer, cx.now) {
             cx.send(peer, Message::Meet(self.own_origin(cx.now), true));
         }
+    }
+
+    /// Sets whether round trips are slower than expected. An unanswered handshake is then no sign of a firewall, and a stream would
+    /// add to the congestion, so only [`test_datagrams`](Kv::test_datagrams) leads to one.
+    pub fn set_network_slow(&mut self, is_slow: bool) {
+        self.tunnels.set_network_slow(is_slow);
     }
 
     pub(super) fn on_tunnel_stream(&mut self, cx: Cx<'_, '_>, stream: StreamId, event: StreamEvent) {

@@ -123,7 +123,8 @@ impl Kv {
             return self.table().is_empty() || self.replicas.readable().next().is_none();
         }
         let outlook = self.replicas.outlook();
-        let has_absent_replicas = outlook.failed_members || outlook.unknown_members || outlook.joining;
+        let has_other_database = self.conflicting_peers().next().is_some();
+        let has_absent_replicas = outlook.failed_members || outlook.unknown_members || outlook.joining || has_other_database;
         !(self.replicas.has_compatible_peer() || (has_absent_replicas && self.saver.has_unreplicated_writes()))
     }
 

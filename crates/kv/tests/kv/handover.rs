@@ -103,3 +103,19 @@ fn nodes_that_leave_together_do_not_rely_on_each_other() {
         assert_eq!(keys_on_disk(&cluster, stays, ""), 600);
     }
 }
+
+#[test]
+fn a_member_with_another_database_takes_nothing_over() {
+    let mut cluster = Cluster::starting(2, 56, 0, Config::default());
+    cluster.h.cut(1, 2);
+    cluster.h.cut(2, 1);
+    for i in [1, 2] {
+        cluster.h.turn(i, |kv, cx| kv.merge(cx));
+        cluster.put(i, &format!("of/{i}"), "1");
+    }
+    cluster.h.run(millis(120_000));
+    cluster.h.heal();
+    cluster.h.run(millis(20_000));
+    assert_eq!(cluster.h.site(1).conflicting_peers().count(), 1);
+    assert_eq!(hand_over(&mut cluster, 1), Some(HandoverState::Failed));
+}

@@ -32,7 +32,7 @@ pub const ALL: &[Mutant] = &[
     mutant(N2, "verdict of a cut-off node spreads as a death", "seeds=all,n0=runs,n1=runs,n2=runs,cut=n2"),
     mutant(N3, "returning nodes wait for the seed", "seeds=first,n0=leave:never,n1=kill:kept:1,n2=kill:kept:1"),
     mutant(N4, "ready before peers have its services", "seeds=all,n0=runs,n1=runs,n2=leave:kept:1"),
-    mutant(N4, "ready while services are unavailable", "seeds=all,n0=runs,n1=runs,n2=leave:kept:1"),
+    mutant(N4, "ready although features refuse requests", "seeds=none,n0=kill:kept:1,n1=kill:never"),
     mutant(N5, "force-leave does not end the wait", "seeds=all,n0=kill:kept:1,n1=kill:never"),
     mutant(N6, "failed handover reported as success", "seeds=all,n0=runs,n1=leave:never,cut=n1"),
 ];

@@ -2,7 +2,6 @@
 //! may hold data.
 
 use super::Beside;
-use crate::lifecycle::Lifecycle;
 use bruit_kv::Outlook;
 use bruit_proto::{Change, Context, Duration, PeerId, Peers, Protocol, Time};
 use bruit_swim::{Status, Unreachable};
@@ -36,7 +35,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
         let is_among_partial = self.has_partial_neighbours();
         outlook.members = swim.len();
         let lifecycle = self.lifecycle.get().filter(|_| !is_among_partial);
-        outlook.joining = (swim.is_joining() && !is_among_partial) || lifecycle.is_some_and(Lifecycle::is_searching);
+        outlook.joining = lifecycle.is_some_and(|lifecycle| lifecycle.is_joining(swim));
         outlook.unreached_seeds = lifecycle.is_some_and(|lifecycle| !lifecycle.has_reached_seeds());
         for (_, status) in self.possible_replicas(now) {
             match status {
@@ -123,6 +122,9 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
             return;
         }
         self.next_datagram_test = cx.now + DATAGRAM_TEST_INTERVAL;
+        if let Some(kv) = self.kv.get_mut() {
+            kv.set_network_slow(self.core.swim().slowdown() > 1.0);
+        }
         if let Some(Unreachable::Datagrams { peers, .. }) = self.core.swim().unreachable() {
             for peer in peers {
                 if self.kv.peers.contains(peer) || !self.has_endpoint_state(peer) {

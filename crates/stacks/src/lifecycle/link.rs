@@ -20,6 +20,9 @@ const RETURN_TIME: Duration = Duration::from_secs(5);
 /// another cluster. It covers one call over each transport.
 const RECALL_TIME: Duration = Duration::from_millis(750);
 
+/// The longest time that the seeds' lookup is assumed to take on other nodes.
+const MAX_LOOKUP_TIME: Duration = Duration::from_secs(5);
+
 /// What a node has known of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Past {
@@ -63,6 +66,10 @@ pub(super) struct Link {
     was_joining: bool,
     /// Whether the operator has declared that the node has no other cluster.
     is_overridden: bool,
+    /// Whether that has ended a wait of this process.
+    was_overridden: bool,
+    /// Whether the failed probes that membership still reports were those of peers that this node has given up.
+    is_isolation_outdated: bool,
 }
 
 /// Returns whether another member has reported or confirmed the failure of `peer`.
@@ -72,9 +79,16 @@ fn has_witness(swim: &Swim, peer: PeerId) -> bool {
     })
 }
 
-/// Returns whether the probes of several peers fail. If there is only one, it is as likely to be at fault as this node.
-fn is_isolated(swim: &Swim) -> bool {
-    swim.len() > 1 && swim.is_isolated()
+/// Counts the nodes that are alive, up to `limit`. Members with the same address are successive processes of one node.
+fn count_nodes(swim: &Swim, limit: u32) -> u32 {
+    let mut addresses = BTreeSet::new();
+    for member in swim.members().filter(|member| member.status == swim::Status::Alive) {
+        addresses.insert(member.record.addresses().first());
+        if addresses.len() >= limit as usize {
+            break;
+        }
+    }
+    addresses.len() as u32
 }
 
 impl Link {
@@ -96,6 +110,8 @@ impl Link {
             has_met_peer: false,
             was_joining: false,
             is_overridden: false,
+            was_overridden: false,
+            is_isolation_outdated: false,
         }
     }
 
@@ -167,6 +183,16 @@ impl Link {
         }
     }
 
+    /// Returns whether the probes of several peers fail. If there is only one, it is as likely to be at fault as this node.
+    fn is_isolated(&self, swim: &Swim) -> bool {
+        swim.len() > 1 && swim.is_isolated() && !self.is_isolation_outdated
+    }
+
+    /// Returns whether a node that took itself for the first is trying to join another cluster.
+    pub(super) fn is_joining(&self, swim: &Swim) -> bool {
+        self.started_as_new && !self.has_met_peer && !self.was_overridden && swim.is_joining()
+    }
+
     /// Returns the witness, if it is live and has this node's member list.
     fn confirmation(&self, swim: &Swim) -> Option<Witness> {
         self.witness.filter(|witness| witness.digest == swim.digest() && swim.contains(witness.peer))
@@ -197,10 +223,14 @@ impl Lifecycle {
         if link.phase != Phase::Searching {
             return;
         }
+        let is_resolved_now = !was_resolved && self.seeds.is_resolved();
         if self.config.may_be_seed && self.seeds.may_name_this_node() {
-            link.listen_until = link.listen_until.max(link.started + MIN_LOOKUP_INTERVAL + LISTEN_TIME);
+            // The peers' lookups fail for as long as this node's, and are as slow.
+            let delay = if is_resolved_now && !link.knows_cluster() { now.since(link.started) } else { Duration::ZERO };
+            let looked_up = link.started + delay + delay.min(MAX_LOOKUP_TIME) + MIN_LOOKUP_INTERVAL;
+            link.listen_until = link.listen_until.max(looked_up + LISTEN_TIME);
         }
-        if !was_resolved && self.seeds.is_resolved() && self.seeds.has_missing() {
+        if is_resolved_now && self.seeds.has_missing() {
             link.listen_until = link.listen_until.max(now + CALL_INTERVAL);
         }
     }
@@ -218,6 +248,7 @@ impl Lifecycle {
     /// Updates the phase. Returns when it can next change without input.
     pub(super) fn decide(&mut self, cx: Cx<'_, '_>, swim: &Swim, has_overlay: bool) -> Option<Time> {
         self.link.was_joining = !self.link.has_met_peer && swim.is_joining();
+        self.link.is_isolation_outdated &= swim.is_isolated();
         self.link.marker.retry(cx);
         let may_be_cut_off = !self.link.lost.is_empty() || swim.is_isolated() || (swim.is_partial() && swim.is_empty());
         if self.link.phase == Phase::Member && !may_be_cut_off {
@@ -257,7 +288,8 @@ impl Lifecycle {
         link.returned.clear();
         link.witness = None;
         link.listen_until = cx.now;
-        link.is_overridden = false;
+        link.was_overridden |= std::mem::take(&mut link.is_overridden);
+        link.is_isolation_outdated |= swim.is_empty();
     }
 
     /// Returns whether a restart would find the cluster of `peer` again. If not, asks for the members to be written.
@@ -273,8 +305,8 @@ impl Lifecycle {
         if self.link.confirmation(swim).is_some() {
             return None;
         }
-        let met = swim.len() + 1;
         let expected = self.config.bootstrap_expect;
+        let met = count_nodes(swim, expected);
         let obstacle = if now < self.link.called_until {
             Some(Wait::Confirmation)
         } else if !self.seeds.is_resolved() {
@@ -301,7 +333,7 @@ impl Lifecycle {
         }
         if link.past == Past::Member {
             let is_confirmed = link.confirmation(swim).is_some() && now >= link.listen_until;
-            return (is_isolated(swim) || !(link.has_lost_none(swim) || is_confirmed)).then_some(Wait::Members);
+            return (link.is_isolated(swim) || !(link.has_lost_none(swim) || is_confirmed)).then_some(Wait::Members);
         }
         let standing = link.confirmation(swim).map(|witness| witness.standing);
         let has_everyone = link.lost.is_empty() && self.seeds.is_resolved() && !self.seeds.has_missing();

@@ -170,7 +170,7 @@ impl Lifecycle {
         if !asks {
             self.probes.ask_now();
         } else if cx.now >= self.probes.next_ask {
-            self.ask(cx);
+            self.ask(cx, swim);
         }
         let calls = self.seeds.has_missing();
         if calls && cx.now >= self.probes.next_call {
@@ -198,7 +198,7 @@ impl Lifecycle {
     }
 
     /// Asks a peer whether it is a member. A new node asks its seeds, which also decide whether it may start a cluster.
-    fn ask(&mut self, cx: Cx<'_, '_>) {
+    fn ask(&mut self, cx: Cx<'_, '_>, swim: &Swim) {
         let probes = &mut self.probes;
         let probe = Probe { token: 0, knows_cluster: false };
         let wanted = match (self.link.knows_cluster(), probes.is_clear) {
@@ -219,7 +219,7 @@ impl Lifecycle {
         {
             send(cx, peer, probe, probes.unanswered >= ESCALATION_THRESHOLD);
         }
-        self.probes.next_ask = cx.now + ASK_BACKOFF.delay(self.probes.attempts);
+        self.probes.next_ask = cx.now + ASK_BACKOFF.delay(self.probes.attempts).mul_f64(swim.slowdown());
         self.probes.attempts = self.probes.attempts.saturating_add(1);
         self.probes.unanswered = self.probes.unanswered.saturating_add(1);
     }

@@ -44,16 +44,15 @@ impl Full {
             (Unready::Leaving, phase.is_departing() || self.kv().is_some_and(|kv| kv.is_leaving())),
             (Unready::Store, self.kv().is_some_and(|kv| !kv.is_ready())),
             #[cfg(feature = "state")]
-            (
-                Unready::Catalog,
-                self.catalog().is_err_and(|error| error == crate::service::ServiceError::NotSynced)
-                    && !bruit_proto::mutant("ready while services are unavailable"),
-            ),
+            (Unready::Catalog, self.catalog().is_err_and(|error| error == crate::service::ServiceError::NotSynced)),
             #[cfg(feature = "state")]
             (Unready::Ring, self.ring_control().is_some_and(|control| !control.is_discovered())),
             #[cfg(feature = "state")]
             (Unready::Services, !self.are_services_published(now)),
         ];
+        if phase != Phase::Searching && bruit_proto::mutant("ready although features refuse requests") {
+            return Vec::new();
+        }
         reasons.into_iter().filter_map(|(reason, applies)| applies.then_some(reason)).collect()
     }
 

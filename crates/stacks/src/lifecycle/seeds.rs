@@ -201,6 +201,10 @@ impl Seeds {
         !self.is_pending && !self.has_failed
     }
 
+    pub(super) fn has_vacant_name(&self) -> bool {
+        self.has_vacant_name
+    }
+
     pub(super) fn are_all_found(&self) -> bool {
         self.is_resolved() && !self.has_missing() && !self.has_vacant_name
     }

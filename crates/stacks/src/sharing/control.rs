@@ -151,7 +151,7 @@ impl Full {
         let is_alone = self.swim().is_empty();
         // A node that restarts without its members and has no seed to wait for owns its slots, as in a partition.
         let has_cluster = match lifecycle.link_phase() {
-            Phase::Member => !self.swim().is_joining(),
+            Phase::Member => !lifecycle.is_joining(self.swim()),
             Phase::CutOff => !lifecycle.has_other_seeds(),
             _ => false,
         };

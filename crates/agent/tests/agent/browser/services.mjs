@@ -67,5 +67,5 @@ test("10,000 services or instances are paged, with failures first", async () => 
 
 test("an agent that is not synced is unavailable rather than empty", async () => {
   const alone = await start("c", "--join", `127.0.0.1:${freePort()}`);
-  await untilText(await browser.visit(`${alone.page}/#services`), VIEW, /Unavailable[^]*not synced/);
+  await untilText(await browser.visit(`${alone.page}/#services`), VIEW, /Unavailable[^]*No seed [^]* has answered/);
 });

@@ -48,7 +48,7 @@ pub(super) fn warn_of_losses(node: &Node) -> impl Future<Output = ()> + Send + '
         while let Ok(Some(total)) = commands.call(|node, _| node.protocol().kv().map(|kv| kv.lost_total())).await {
             if total > reported {
                 let writes = total - reported;
-                warn!(writes, "an automatic merge of two key-value databases has discarded conflicting writes; they are kept");
+                warn!(target: "bruit::kv", writes, "an automatic merge of two databases has set conflicting writes aside");
                 reported = total;
             }
             tokio::time::sleep(CHECK_INTERVAL).await;

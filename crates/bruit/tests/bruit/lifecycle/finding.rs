@@ -213,3 +213,51 @@ fn calls_to_a_missing_seed_do_not_grow_with_the_cluster() {
     let missing = packets(&mut agents);
     assert!((idle..idle + 8).contains(&missing), "{missing} packets a second without the seed, and {idle} with it");
 }
+
+#[test]
+fn a_removed_member_ends_the_wait_although_its_host_is_silent() {
+    let mut agents = Agents::star(3, 1);
+    for i in 0..3 {
+        agents.cluster.world().unplug(i);
+    }
+    agents.restart(2);
+    agents.cluster.run(secs(5));
+    for name in ["node-000", "node-001"] {
+        agents.cluster.command(2, |full, cx| full.force_leave(cx, name, false)).unwrap();
+    }
+    agents.cluster.run(secs(1));
+    let now = agents.cluster.world().monotonic(2);
+    assert_eq!(agents.cluster.protocol(2).unready(now), []);
+}
+
+#[test]
+fn joiners_do_not_cut_the_last_survivor_off() {
+    let mut agents = Agents::star(3, 1);
+    for i in [1, 2] {
+        agents.cluster.world().unplug(i);
+    }
+    agents.cluster.run(secs(30));
+    for name in ["node-001", "node-002"] {
+        agents.cluster.command(0, |full, cx| full.force_leave(cx, name, false)).unwrap();
+    }
+    for i in [1, 2] {
+        agents.cluster.wipe(i);
+        agents.restart(i);
+    }
+    for _ in 0..3_000 {
+        agents.cluster.run(Duration::from_millis(1));
+        assert_eq!(agents.phase(0), Phase::Member);
+    }
+}
+
+#[test]
+fn a_seed_with_a_slow_lookup_listens_until_its_peers_can_have_found_it() {
+    let mut agents = Agents::new(vec![vec![0]], 1, 1);
+    agents.cluster.restart(0);
+    agents.cluster.run(secs(3));
+    let own = vec![agents.cluster.world().address(0)];
+    let seeds = [Seed { own, is_name: true, is_complete: true, ..Seed::default() }];
+    agents.cluster.command(0, |full, cx| full.report_seeds(cx, &seeds));
+    // A peer's lookup that began just too early, the interval, and its next lookup end 8 s after the start.
+    assert!(agents.until_members([0]) > secs(6));
+}

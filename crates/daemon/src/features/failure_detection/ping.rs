@@ -36,6 +36,9 @@ pub(super) async fn reachability(State(agent): State<Arc<Agent>>) -> JsonResult<
     let members = agent.node.members().await?;
     let live = members.iter().filter(|m| m.is_live()).map(|m| m.record.name().to_owned());
     let others: Vec<String> = live.filter(|name| name != agent.node.name()).collect();
+    if let Some(wait) = agent.node.lifecycle().wait.filter(|_| others.is_empty()) {
+        return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, "not-synced", wait.to_string()));
+    }
     let pings = others.into_iter().map(|name| ping_with_retries(Arc::clone(&agent), name));
     let results: Vec<_> = stream::iter(pings).buffer_unordered(MAX_CONCURRENT_PINGS).collect().await;
     let (mut rtts, mut silent) = (Vec::new(), Vec::new());

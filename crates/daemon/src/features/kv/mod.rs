@@ -13,7 +13,7 @@ use bruit::{Builder, Membership};
 use std::sync::Arc;
 
 pub(super) const FEATURE: Feature = Feature {
-    cluster_paths: &["/v1/kv", "/v1/database/stream"],
+    cluster_paths: &["/v1/kv", "/v1/database/stream", "/v1/database/merge"],
     routes: routes::routes,
     full_membership_paths: &[("/v1/kv", "the key-value store"), ("/v1/database", "the key-value store")],
     settings: settings::SETTINGS,

@@ -4,7 +4,7 @@ use super::report::Report;
 use crate::agent::Agent;
 use crate::features::FEATURES;
 use axum::extract::{Request, State};
-use axum::http::StatusCode;
+use axum::http::{Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use bruit::lifecycle::{Phase, Status, Wait};
@@ -23,8 +23,8 @@ fn is_starting(status: Status) -> bool {
     status.phase == Phase::Searching && matches!(status.wait, Some(Wait::Listening | Wait::SeedsSearching | Wait::Confirmation))
 }
 
-/// Delays a request for the cluster's data while the agent starts. Replaces "not found" by "not synced" while it searches, and adds
-/// the cause and the remedy to the latter.
+/// Delays a request for the cluster's data while the agent starts. Replaces "not found" by "not synced" while it has no contact
+/// with its cluster, and adds the cause and the remedy to the latter.
 pub(crate) async fn gate(State(agent): State<Arc<Agent>>, request: Request, next: Next) -> Response {
     if is_starting(agent.node.lifecycle()) {
         let mut prefixes = FEATURES.iter().flat_map(|feature| feature.cluster_paths);
@@ -33,13 +33,15 @@ pub(crate) async fn gate(State(agent): State<Arc<Agent>>, request: Request, next
         }
     }
     let before = agent.node.lifecycle();
+    // A complete replica of the key-value store is served during a partition. Nothing else outlasts a restart.
+    let reads_live_view = request.method() == Method::GET && !crate::api::is_below(request.uri().path(), "/v1/kv");
     let response = next.run(request).await;
     let is_explained = match response.extensions().get::<ProblemCode>() {
         Some(ProblemCode::NotSynced) => true,
         Some(ProblemCode::NoOwner) => before.wait.is_some(),
-        Some(ProblemCode::UnknownKey | ProblemCode::UnknownMember | ProblemCode::UnknownNamespace) => {
-            before.phase == Phase::Searching
-        }
+        Some(
+            ProblemCode::UnknownKey | ProblemCode::UnknownMember | ProblemCode::UnknownNamespace | ProblemCode::UnknownNumber,
+        ) => before.phase == Phase::Searching || (before.phase == Phase::CutOff && reads_live_view),
         _ => false,
     };
     if !is_explained || (before.wait.is_none() && agent.node.lifecycle().wait.is_none()) {

@@ -8,7 +8,7 @@ use crate::LOG;
 use crate::agent::Agent;
 use crate::health::Health;
 use crate::metrics::Exposition;
-use crate::settings::Shape::Text;
+use crate::settings::Shape::Number;
 use crate::settings::value::number;
 use crate::settings::{Fault, Setting, Settings, Values, location};
 use bruit::lifecycle::Phase;
@@ -42,7 +42,7 @@ pub(super) const FEATURE: Feature = Feature {
 
 #[rustfmt::skip]
 const SETTINGS: &[Setting] = &[
-    Setting::new("bootstrap_expect", Text, |s, v| number(v, "a number of agents").map(|x| s.bootstrap_expect = x))
+    Setting::new("bootstrap_expect", Number, |s, v| number(v, "a number of agents").map(|x| s.bootstrap_expect = x))
         .flag("--bootstrap-expect", "N").default("1").takes("a number of agents")
         .help("Form a new cluster only when this many agents have met. It does not delay an agent that joins a running cluster or \
                restarts from its data directory"),

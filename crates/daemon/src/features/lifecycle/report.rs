@@ -19,6 +19,8 @@ pub(super) struct Report {
     has_peers: bool,
     is_isolated: bool,
     is_partial: bool,
+    /// Whether the agent knows no other member, and the name of a seed does not exist.
+    is_alone_without_seed: bool,
 }
 
 impl Report {
@@ -37,6 +39,7 @@ impl Report {
                 has_peers: has_neighbours || swim.members().skip(1).any(|member| member.is_live()),
                 is_isolated: swim.is_isolated(),
                 is_partial: swim.is_partial(),
+                is_alone_without_seed: swim.members().nth(1).is_none() && full.lifecycle().has_unknown_seed(),
             }
         };
         agent.node.handle().inspect(read).await
@@ -47,8 +50,16 @@ impl Report {
         const NOT_FOUND: &str = "the agent has not found its cluster";
         const WITHOUT_SEED: &str = "if that seed is gone for good, remove it from `join` and restart the agent";
         let hears_nobody = if self.has_peers { self.is_isolated } else { !self.dead.is_empty() };
-        let Some(wait) = self.status.wait.or(hears_nobody.then_some(Wait::Members)) else { return Ok(None) };
         let seeds = || agent.loaded().settings.join.join(", ");
+        let Some(wait) = self.status.wait.or(hears_nobody.then_some(Wait::Members)) else {
+            return Ok((self.is_alone_without_seed && !self.has_peers).then(|| {
+                format!(
+                    "the name of a seed ({}) does not exist, so the agent has formed a cluster of its own; check `join` and DNS, \
+                     and set `bootstrap_expect` to prevent this",
+                    seeds()
+                )
+            }));
+        };
         Ok(Some(match wait {
             Wait::Members => {
                 let cause =

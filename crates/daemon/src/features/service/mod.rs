@@ -121,7 +121,7 @@ fn describe_unconfirmed(members: &[String]) -> String {
     let problem = "this agent's services are not confirmed by";
     match members.len().saturating_sub(MAX_NAMED_MEMBERS) {
         _ if members.is_empty() => {
-            format!("{problem} any member yet, because it has not found its cluster; see the other checks")
+            format!("{problem} any member yet, because it is not in contact with its cluster; see the other checks")
         }
         0 => format!("{problem} {names} yet; if this lasts, check that UDP reaches them"),
         more => format!("{problem} {names} and {more} more yet; if this lasts, check that UDP reaches them"),

@@ -92,7 +92,10 @@ async fn start(Loaded { settings, .. }: &Loaded) -> anyhow::Result<()> {
     let node = crate::bind(settings, forward.as_ref().map(|at| at.local_addr().unwrap())).await?.start().await?;
     let socket = crate::socket_path::socket("/run/user/1000/bruit".as_ref(), node.name());
     anyhow::ensure!(socket.as_os_str().len() <= crate::socket_path::MAX_PATH, "{socket:?} is too long");
-    node.aggregate().query(bruit::Query::names(), Duration::ZERO).await?;
+    match node.aggregate().query(bruit::Query::names(), Duration::ZERO).await {
+        Err(bruit::CallError::NoCluster { .. }) if !settings.join.is_empty() || settings.bootstrap_expect > 1 => {}
+        outcome => _ = outcome?,
+    }
     node.stop().await;
     Ok(())
 }
