@@ -118,6 +118,7 @@ impl HyParView {
 
     fn unlink(&mut self, cx: Cx<'_, '_>, peer: PeerId, change: Change) -> Option<PeerDescriptor> {
         let link = self.links.remove(self.find(peer).ok()?);
+        self.seed_watch.on_link_change(peer, false);
         self.track_temporary_address(cx, peer);
         (self.refusals, self.retry_at) = (0, cx.now);
         self.notify_change(cx, peer, change);
@@ -249,6 +250,7 @@ impl HyParView {
         let request = self.requests.remove(i);
         if request.id.is_contact() {
             self.join_contact = Some(request.id);
+            self.seed_watch.on_contact_answer(peer);
         }
         Some(request)
     }
@@ -443,6 +445,7 @@ impl HyParView {
         );
         self.refusals = 0;
         self.counters.linked += 1;
+        self.seed_watch.on_link_change(peer, true);
         self.notify_change(cx, peer, Change::Up);
         if let Some(contact) = self.join_contact.take() {
             cx.notify(Event::Joined { contact });

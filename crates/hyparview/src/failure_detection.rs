@@ -42,6 +42,9 @@ impl HyParView {
         self.ping(cx, |link| link.pings == 0 && now.since(link.last_seen) >= every);
         self.announce_address(cx);
         self.refill(cx);
+        if let Some(contact) = self.seeds.front().filter(|_| self.seed_watch.is_missing()) {
+            cx.send(*contact, Message::Ping(self.mark(now, false)));
+        }
         self.ticks += 1;
         if self.ticks.is_multiple_of(OUTSIDE_PROBE_TICKS) {
             self.probe_outside(cx);
@@ -80,6 +83,9 @@ impl HyParView {
     }
 
     pub(crate) fn on_ping(&mut self, cx: Cx<'_, '_>, from: Origin, peer: PeerId, mark: Mark) {
+        if self.knows_nobody() {
+            self.bridge_islands(cx, from, peer);
+        }
         let linked = self.update_degree(peer, mark);
         if mark.linked && !linked {
             // If a request to the peer is pending, it has just accepted. Disconnecting now could start an endless loop.
@@ -96,7 +102,13 @@ impl HyParView {
         }
     }
 
+    /// Returns whether the node has nobody to ask for a link. Whoever pings it then has known an earlier process at its address.
+    fn knows_nobody(&self) -> bool {
+        self.links.is_empty() && self.seeds.is_empty() && self.lost.is_empty() && self.passive.ids().next().is_none()
+    }
+
     pub(crate) fn on_ack(&mut self, cx: Cx<'_, '_>, from: Origin, peer: PeerId, mark: Mark) {
+        self.seed_watch.on_ack(peer, mark);
         if !self.update_degree(peer, mark) {
             self.on_outside_ack(cx, from, peer, mark);
         }
@@ -179,6 +191,9 @@ impl HyParView {
         else {
             return;
         };
+        if id.is_contact() && mark.links > 0 {
+            self.seed_watch.on_contact_answer(peer);
+        }
         if id.is_contact() && is_join {
             cx.notify(Event::Joined { contact: id });
         }

@@ -46,6 +46,7 @@ mod descriptor;
 mod failure_detection;
 mod message;
 mod passive_view;
+mod seed_watch;
 mod walks;
 
 pub use bruit_kit::Invalid;
@@ -61,6 +62,7 @@ use bruit_proto::{Change, CloseReason, Context, Duration, Origin, PeerId, Peers,
 use census::Census;
 use failure_detection::OutsideProbe;
 use passive_view::PassiveView;
+use seed_watch::SeedWatch;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -139,6 +141,7 @@ pub struct HyParView {
     refusals: u32,
     retry_at: Time,
     seeds: VecDeque<PeerId>,
+    seed_watch: SeedWatch,
     /// The contact that answered a join, until the first neighbour is added.
     join_contact: Option<PeerId>,
     /// Peers that stopped answering. They are pinged periodically, so that a partition can heal.
@@ -174,6 +177,7 @@ impl HyParView {
             refusals: 0,
             retry_at: Time::ZERO,
             seeds: VecDeque::new(),
+            seed_watch: SeedWatch::default(),
             join_contact: None,
             lost: Vec::new(),
             outside_probe: None,

@@ -1,7 +1,7 @@
 //! Properties of the whole overlay after joins, crashes, partitions and floods.
 
-use crate::common::{Cluster, id};
-use bruit_hyparview::{Config, Message, PeerDescriptor, Priority};
+use crate::common::{Cluster, id, record};
+use bruit_hyparview::{Config, HyParView, Message, PeerDescriptor, Priority};
 use bruit_proto::{Duration, Origin, Path, Peers, Protocol, Record, Tags};
 
 #[test]
@@ -143,4 +143,22 @@ fn default_settings_use_at_most_16_kib() {
         assert!(cluster.net.site(1).memory() <= 16 << 10, "{} B", cluster.net.site(1).memory());
     }
     assert!(cluster.net.site(1).memory() > 8 << 10, "{} B", cluster.net.site(1).memory());
+}
+
+#[test]
+fn rebuilt_contact_is_linked_within_two_ticks() {
+    let cases = [2, 3, 20].into_iter().flat_map(|n| [(n, 0, false), (n, 200, false), (n, 200, true)]);
+    for (seed, (n, downtime, leaves)) in (1..).zip(cases) {
+        let mut cluster = Cluster::joined(n, seed, Duration::from_millis(100));
+        if leaves {
+            cluster.net.turn(1, HyParView::leave);
+        }
+        cluster.net.kill(1);
+        cluster.run(downtime);
+        cluster.net.restart(1, HyParView::new(Default::default(), record(1)).unwrap());
+        cluster.run(2);
+        assert!(!cluster.neighbours(1).is_empty(), "seed {seed}");
+        cluster.run(60);
+        assert_eq!((cluster.islands(), cluster.one_sided()), (vec![n as usize], 0), "seed {seed}");
+    }
 }
