@@ -2,7 +2,7 @@
 
 use super::{Beside, Message, at};
 use crate::lifecycle::{Lifecycle, Probe, Request};
-use bruit_proto::{Context, Origin, Protocol};
+use bruit_proto::{Context, Origin, Peers, Protocol};
 use bruit_swim::{self as swim, Swim};
 
 impl<Q: Protocol, R: Protocol> Beside<Q, R> {
@@ -22,7 +22,12 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
         let answers_probes = !self.core.swim.is_partial();
         match *message {
             swim::Message::Ping { seq, .. } if answers_probes => {
-                let probe = Probe::from_seq(seq)?;
+                let Some(probe) = Probe::from_seq(seq) else {
+                    if self.core.swim.is_empty() {
+                        self.call_lifecycle(cx, |lifecycle, cx| lifecycle.on_ping_of_stranger(cx.now));
+                    }
+                    return None;
+                };
                 self.call_lifecycle(cx, |lifecycle, cx| lifecycle.on_probe(from, probe, cx.now))
             }
             swim::Message::Ack { seq, digest } if answers_probes => {

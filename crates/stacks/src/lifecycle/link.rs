@@ -129,6 +129,14 @@ impl Link {
         self.called_until = now + LISTEN_TIME;
     }
 
+    /// Notes that a node which knows nobody was pinged. The members of a seed that was rebuilt at once have not missed it, so they
+    /// do not call it, and their next ping may be several periods away.
+    pub(super) fn on_pinged(&mut self, now: Time) {
+        if !self.knows_cluster() {
+            self.called_until = now + RETURN_TIME;
+        }
+    }
+
     /// Keeps an answer if it can confirm the member list, and returns whether it can.
     pub(super) fn offer(&mut self, witness: Witness) -> bool {
         let counts = match witness.standing {
@@ -172,6 +180,7 @@ impl Link {
 
     fn on_member_up(&mut self, peer: PeerId, now: Time) {
         let is_first = !std::mem::replace(&mut self.has_met_peer, true);
+        self.called_until = self.called_until.min(now + LISTEN_TIME);
         if self.lost.remove(&peer) {
             self.returned.insert(peer);
             self.listen_until = now + if self.past == Past::Member { RETURN_TIME } else { LISTEN_TIME };

@@ -76,6 +76,11 @@ impl Lifecycle {
         self.probes.received.push((from, probe));
     }
 
+    /// Handles an ordinary ping to a node without peers. Its sender lists an earlier process at this address as a member.
+    pub(crate) fn on_ping_of_stranger(&mut self, now: Time) {
+        self.link.on_pinged(now);
+    }
+
     pub(crate) fn on_answer(&mut self, cx: Cx<'_, '_>, from: Origin, answer: Answer) {
         match from.path.stream() {
             Some(stream) => cx.close(stream),

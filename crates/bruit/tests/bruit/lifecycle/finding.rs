@@ -113,6 +113,20 @@ fn rebuilt_seed_is_found_before_it_forms_a_cluster() {
 }
 
 #[test]
+fn seed_that_is_rebuilt_at_once_is_found_despite_heavy_loss() {
+    let is_found = |seed: &u64| {
+        let mut agents = Agents::star(4, *seed);
+        agents.cluster.world().set_links(Links { udp_loss_ppm: 400_000, ..Links::default() });
+        agents.cluster.kill(0);
+        agents.cluster.wipe(0);
+        agents.restart(0);
+        agents.until_members([0]);
+        agents.cluster.protocol(0).swim().members().count() > 1
+    };
+    assert_eq!((0..40).filter(|seed| !is_found(seed)).collect::<Vec<_>>(), [0u64; 0]);
+}
+
+#[test]
 fn nodes_that_are_each_others_seeds_form_a_cluster() {
     for seeds in [vec![vec![1], vec![0]], vec![vec![1], vec![2], vec![0]], vec![(0..20).collect(); 20]] {
         let n = seeds.len() as u32;
