@@ -171,6 +171,9 @@ pub struct Left {
     /// Always true.
     #[cfg_attr(test, schemars(schema_with = "crate::openapi::always_true"))]
     pub left: bool,
+    /// Present if no member has acknowledged the leave, so that they may list the agent as dead instead.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
 }
 
 /// A request to mark a failed member as left.

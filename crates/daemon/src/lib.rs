@@ -232,6 +232,9 @@ async fn run_until_exit(agent: &Agent) -> Result<()> {
     }
 }
 
+const LEAVE_UNCONFIRMED: &str =
+    "no member has acknowledged the leave; if they list this agent as dead, remove it there with `bruit force-leave`";
+
 /// Leaves the cluster within `leave_within`, and stops the node. A leave that the API has started is past its handover.
 async fn leave(agent: &Agent) -> Result<()> {
     info!(target: LOG, "leaving");
@@ -249,6 +252,9 @@ async fn leave(agent: &Agent) -> Result<()> {
     }
     info!(target: LOG, "left");
     let status = agent.node.lifecycle();
+    if status.leave_unconfirmed {
+        warn!(target: LOG, "{LEAVE_UNCONFIRMED}");
+    }
     if !status.handover_failed && status.phase != lifecycle::Phase::HandingOver {
         return Ok(());
     }

@@ -41,6 +41,12 @@ impl Swim {
         self.send_leave(cx);
     }
 
+    /// Returns whether the node has announced its leave to live members, none of which has acknowledged it.
+    pub fn is_leave_unconfirmed(&self) -> bool {
+        self.active.leave.as_ref().is_some_and(|leave| leave.announce_leave && leave.acks == 0 && !leave.unacked.is_empty())
+            && !self.is_partial()
+    }
+
     /// Marks the local node as left and stops probing, refuting and joining. `announce_leave` enables the `Left` update.
     pub(crate) fn stop(&mut self, cx: &mut Context<'_, Self>, announce_leave: bool) {
         let me = self.id();

@@ -20,7 +20,7 @@ use bruit_api::encryption::{Keys, MemberKeys};
 use bruit_api::failure_detection::{Pong, Reachability, RoundTrips};
 use bruit_api::health::Health;
 use bruit_api::history::HistoryEntry;
-use bruit_api::membership::{Joined, Member, Peer, Peers, Rtt};
+use bruit_api::membership::{Joined, Left, Member, Peer, Peers, Rtt};
 use bruit_api::process::{Info, LogFilter, Reloaded};
 use bruit_api::tags::Tags;
 use bruit_daemon::settings::listing;
@@ -28,6 +28,13 @@ use serde_json::Value;
 pub(super) use state::rebuilt;
 use std::fmt::Display;
 use std::time::{Duration, UNIX_EPOCH};
+
+fn left(Left { warning, .. }: &Left) {
+    println!("left");
+    if let Some(warning) = warning {
+        eprintln!("bruit: warning: {}", sanitize(warning));
+    }
+}
 
 /// Prints the agent's response to a command.
 pub(super) fn text(command: &Client, body: &Value) -> Result<(), Failure> {
@@ -41,7 +48,7 @@ pub(super) fn text(command: &Client, body: &Value) -> Result<(), Failure> {
         Client::Info => info(&decode(body)?),
         Client::Health => health(&decode(body)?),
         Client::Join { .. } => println!("joined: {} live members", decode::<Joined>(body)?.live),
-        Client::Leave { .. } => println!("left"),
+        Client::Leave { .. } => left(&decode(body)?),
         Client::ForceLeave { name, prune, .. } => {
             println!("{} has left{}", name.as_deref().unwrap_or_default(), if *prune { " and was pruned" } else { "" })
         }

@@ -66,7 +66,7 @@ struct At {
 }
 
 async fn leave(State(state): State<AppState>, Query(At { at }): Query<At>) -> JsonResult<Left> {
-    submit(&state, Command::Leave(at)).await.map(|_| Json(Left { left: true }))
+    submit(&state, Command::Leave(at)).await.map(|_| Json(Left { left: true, warning: None }))
 }
 
 async fn cut(State(state): State<AppState>, body: Body) -> JsonResult<Done> {

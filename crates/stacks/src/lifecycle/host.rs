@@ -43,7 +43,9 @@ impl Host<Full> for LifecycleHost {
         });
         let link = &full.lifecycle().link;
         let phase = self.departing.phase().unwrap_or(link.phase);
-        let status = Status { phase, wait: link.wait, handover_failed: self.departing.handover_failed };
+        let leave_unconfirmed =
+            phase == Phase::Left && (full.swim().is_leave_unconfirmed() || !link.lost.is_empty() && full.swim().is_empty());
+        let status = Status { phase, wait: link.wait, handover_failed: self.departing.handover_failed, leave_unconfirmed };
         if std::mem::replace(&mut full.lifecycle_mut().status, status) != status {
             full.drain(cx);
             if let Some(listener) = &mut self.listener {

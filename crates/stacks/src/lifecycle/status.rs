@@ -98,6 +98,8 @@ pub struct Status {
     pub wait: Option<Wait>,
     /// Whether no other replica confirmed the node's data in its last attempt to leave.
     pub handover_failed: bool,
+    /// Whether the node has left without an acknowledgement from any member. They may then list it as dead instead.
+    pub leave_unconfirmed: bool,
 }
 
 impl Status {
@@ -110,6 +112,6 @@ impl Status {
 impl Default for Status {
     /// Returns the status of a node that has not started yet.
     fn default() -> Status {
-        Status { phase: Phase::Searching, wait: Some(Wait::Listening), handover_failed: false }
+        Status { phase: Phase::Searching, wait: Some(Wait::Listening), handover_failed: false, leave_unconfirmed: false }
     }
 }

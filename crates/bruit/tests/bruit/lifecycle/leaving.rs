@@ -68,3 +68,18 @@ fn simulated_leave_reports_a_failed_handover() {
     assert_eq!(cluster.node(2).leave(), Err(Stopped));
     assert!(!cluster.world().is_up(2));
 }
+
+#[test]
+fn leave_that_reaches_nobody_is_reported() {
+    for isolated_for in [None, Some(Duration::ZERO), Some(Duration::from_secs(60))] {
+        let mut cluster = Cluster::new(3);
+        cluster.run_until(converged).expect("the cluster forms");
+        cluster.run(Duration::from_secs(5));
+        if let Some(duration) = isolated_for {
+            cluster.partition(&[2]);
+            cluster.run(duration);
+        }
+        assert_eq!(cluster.node(2).leave(), Ok(()));
+        assert_eq!(cluster.node(2).lifecycle().unwrap().leave_unconfirmed, isolated_for.is_some(), "{isolated_for:?}");
+    }
+}

@@ -112,7 +112,8 @@ async fn leave(
     }
     let mut phase = agent.phase.subscribe();
     let _ = phase.wait_for(|phase| *phase == Phase::Gone).await;
-    Ok(Json(Left { left: true }))
+    let warning = agent.node.lifecycle().leave_unconfirmed.then(|| crate::LEAVE_UNCONFIRMED.into());
+    Ok(Json(Left { left: true, warning }))
 }
 
 /// The timeout of each ping that checks whether the target of a force-leave is still alive.
