@@ -290,8 +290,9 @@ where
                 self.on_packet(from, &opened);
             }
             Ok(Arrival::Reply(bytes, why)) => {
+                // The reply reconnects the nodes after a restart, so this is counted but is no failure.
                 if let Some(why) = why {
-                    self.effects.reject_from(None, Some(from), why.0);
+                    self.effects.counters.reject(why.0);
                 }
                 self.effects.emit_packet(from, bytes);
             }

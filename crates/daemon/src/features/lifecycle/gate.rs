@@ -18,6 +18,9 @@ use tokio::time::timeout_at;
 /// to four seconds if nothing is in the way.
 const HOLD_TIME: Duration = Duration::from_secs(5);
 
+/// The routes that read the key-value store, whose replica is served during a partition. Nothing else outlasts a restart.
+const STORED_PATHS: [&str; 2] = ["/v1/kv", "/v1/state/namespaces"];
+
 /// Returns whether the search is about to end without anybody's help.
 fn is_starting(status: Status) -> bool {
     status.phase == Phase::Searching && matches!(status.wait, Some(Wait::Listening | Wait::SeedsSearching | Wait::Confirmation))
@@ -33,8 +36,8 @@ pub(crate) async fn gate(State(agent): State<Arc<Agent>>, request: Request, next
         }
     }
     let before = agent.node.lifecycle();
-    // A complete replica of the key-value store is served during a partition. Nothing else outlasts a restart.
-    let reads_live_view = request.method() == Method::GET && !crate::api::is_below(request.uri().path(), "/v1/kv");
+    let is_stored = STORED_PATHS.iter().any(|prefix| crate::api::is_below(request.uri().path(), prefix));
+    let reads_live_view = request.method() == Method::GET && !is_stored;
     let response = next.run(request).await;
     let is_explained = match response.extensions().get::<ProblemCode>() {
         Some(ProblemCode::NotSynced) => true,
