@@ -30,6 +30,8 @@ struct Sighting {
     unreported: bool,
     /// Whether the mismatch also occurred on the latest connection.
     is_current: bool,
+    /// Whether it may be reported.
+    is_certain: bool,
 }
 
 impl Mismatches {
@@ -41,9 +43,14 @@ impl Mismatches {
 
     /// Records the result of an outbound connection: a mismatch, or `None` if there was none.
     pub(crate) fn on_outbound(&mut self, now: Time, to: SocketAddr, mismatch: Option<Mismatch>) {
+        let is_repeated = self.get(to) == mismatch;
         self.outbound.iter_mut().filter(|seen| seen.address == to).for_each(|seen| seen.is_current = false);
-        if let Some(mismatch) = mismatch {
-            record(&mut self.outbound, |seen| seen.address == to && seen.mismatch == mismatch, now, to, mismatch);
+        let Some(mismatch) = mismatch else { return };
+        let same = |seen: &Sighting| seen.address == to && seen.mismatch == mismatch;
+        record(&mut self.outbound, same, now, to, mismatch);
+        if let Some(seen) = self.outbound.iter_mut().find(|seen| same(seen)) {
+            // A process that exits also hangs up, but only once.
+            seen.is_certain = is_repeated || mismatch != Mismatch::HungUp;
         }
     }
 
@@ -54,7 +61,7 @@ impl Mismatches {
 
     /// Takes the next unreported mismatch.
     pub(crate) fn next(&mut self) -> Option<(SocketAddr, Mismatch)> {
-        let next = self.inbound.iter_mut().chain(&mut self.outbound).find(|seen| seen.unreported)?;
+        let next = self.inbound.iter_mut().chain(&mut self.outbound).find(|seen| seen.unreported && seen.is_certain)?;
         next.unreported = false;
         Some((next.address, next.mismatch))
     }
@@ -64,7 +71,14 @@ impl Mismatches {
 /// entries, new ones are ignored.
 fn record(list: &mut Vec<Sighting>, same: impl Fn(&Sighting) -> bool, now: Time, address: SocketAddr, mismatch: Mismatch) {
     // Connecting to the local node's own address is not an error. It can be queried but is not reported.
-    let new = Sighting { address, mismatch, reported_at: now, unreported: mismatch != Mismatch::Itself, is_current: true };
+    let new = Sighting {
+        address,
+        mismatch,
+        reported_at: now,
+        unreported: mismatch != Mismatch::Itself,
+        is_current: true,
+        is_certain: true,
+    };
     match list.iter_mut().find(|seen| same(seen)) {
         Some(seen) if now.since(seen.reported_at) < REPORT_INTERVAL => seen.is_current = true,
         Some(seen) => *seen = new,
@@ -100,6 +114,18 @@ mod tests {
         mismatches.on_inbound(Time(120_000_000), at(2, 7), Mismatch::Key);
         mismatches.on_inbound(Time(120_000_000), at(2, 8), Mismatch::Label);
         assert_eq!(take_reports(&mut mismatches), [at(2, 7), at(2, 8)]);
+    }
+
+    #[test]
+    fn hang_up_is_reported_only_if_the_next_connection_has_one_too() {
+        let mut mismatches = Mismatches::default();
+        let outcomes = [Some(Mismatch::HungUp), None, Some(Mismatch::HungUp), Some(Mismatch::HungUp)];
+        let reports = outcomes.map(|mismatch| {
+            mismatches.on_outbound(Time(1), at(1, 7), mismatch);
+            assert_eq!(mismatches.get(at(1, 7)), mismatch);
+            take_reports(&mut mismatches).len()
+        });
+        assert_eq!(reports, [0, 0, 0, 1]);
     }
 
     #[test]
