@@ -176,11 +176,19 @@ impl Kv {
         Origin { age, filled, whole: self.state().is_readable(), ..self.discovery.origin.clone() }
     }
 
+    /// Returns the origin for a handshake. A node that waits for a failed member's data reports that data exists, because a newcomer
+    /// does not learn of that member and would create a database.
+    pub(super) fn advertised_origin(&self, now: Time) -> Origin {
+        let mut origin = self.own_origin(now);
+        origin.filled |= origin.id == 0 && self.replicas.outlook().failed_members && self.discovery.offer.is_none();
+        origin
+    }
+
     /// Starts a handshake. A node without a database sends, as its age, how long it has been searching.
     pub(super) fn send_handshake(&mut self, cx: Cx<'_, '_>, peer: PeerId) {
         self.contacts.add(peer);
         self.tunnels.expect_answer(peer, cx.now);
-        self.tunnels.send(cx, peer, Message::Meet(self.own_origin(cx.now), true));
+        self.tunnels.send(cx, peer, Message::Meet(self.advertised_origin(cx.now), true));
     }
 
     /// Handles a peer's handshake, and returns the answer if there is one.
@@ -196,7 +204,7 @@ impl Kv {
             self.apply(cx, Input::TransferVerified);
         }
         is_request.then(|| {
-            let mut origin = self.own_origin(cx.now);
+            let mut origin = self.advertised_origin(cx.now);
             let is_newer = (cx.now.since(self.sync.readable_since()).as_millis() as u64) < theirs.age;
             if theirs.id == 0 && origin.whole && origin.filled && is_newer {
                 origin.id = 0;
@@ -397,7 +405,7 @@ impl Kv {
             if !self.is_optional(cx, peer) {
                 self.send_handshake(cx, peer);
             } else if self.contacts.contains(peer) {
-                self.tunnels.send(cx, peer, Message::Meet(self.own_origin(cx.now), announcement == Announcement::Change));
+                self.tunnels.send(cx, peer, Message::Meet(self.advertised_origin(cx.now), announcement == Announcement::Change));
             }
         }
     }
