@@ -106,7 +106,10 @@ async fn leave(
         let error = CallError::NotHandedOver { timeout };
         let remedy = match status.phase.is_departing() {
             true => "The agent leaves all the same, because of a signal or another request",
-            false => "The agent keeps running: retry when another replica is reachable, raise leave_within, or use --force",
+            false => {
+                "The agent keeps running: retry when another replica of its database is reachable (see `bruit health`), raise \
+                 leave_within, or use --force"
+            }
         };
         return Err(Problem::new(StatusCode::GATEWAY_TIMEOUT, NOT_SAFE, format!("{error}. {remedy}")));
     }
