@@ -65,6 +65,9 @@ impl Run<'_> {
             }
             self.clients[node as usize].answers = answers;
             self.log_answers(node);
+            for &other in nodes.iter().filter(|other| **other != node && self.hosts.has_met(node, **other)) {
+                self.truth.add_contact(node, other, now);
+            }
         }
         for &node in &nodes {
             self.list_writes(node)?;

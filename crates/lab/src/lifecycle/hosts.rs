@@ -216,6 +216,13 @@ impl Hosts {
         (0..self.world.len()).filter(|other| swim.member(id(*other)).is_some_and(|member| member.is_live())).collect()
     }
 
+    /// Returns whether a node lists the running process of another as live.
+    pub(super) fn has_met(&self, node: u32, other: u32) -> bool {
+        let session = self.world.protocol(other).swim().me().record.session();
+        let member = self.world.protocol(node).swim().member(id(other));
+        member.is_some_and(|member| member.is_live() && member.record.session() == session)
+    }
+
     pub(super) fn register(&mut self, node: u32, port: u16) {
         self.world
             .command(node, |full, cx| full.register_service(cx, &service(port)))

@@ -28,6 +28,10 @@ impl Run<'_> {
     pub(super) fn finish_leaves(&mut self) -> Step {
         for node in self.truth.running().collect::<Vec<_>>() {
             let Some(since) = self.truth.process(node).leaving_since else { continue };
+            let now = self.now();
+            if self.hosts.world.protocol(node).swim().is_leaving() {
+                self.truth.process_mut(node).announced_at.get_or_insert(now);
+            }
             let status = self.hosts.world.protocol(node).lifecycle().status();
             if status.phase == Phase::Left {
                 self.check_handover(node, status.handover_failed)?;
@@ -39,7 +43,7 @@ impl Run<'_> {
                     return Err(self.violation(N6, node, "stays, but reports no failure or refuses writes".into()));
                 }
                 self.depart(node, false);
-            } else if self.now() > since + LEAVE_TIMEOUT {
+            } else if now > since + LEAVE_TIMEOUT {
                 return Err(self.violation(N6, node, format!("is still {}", status.phase)));
             }
         }

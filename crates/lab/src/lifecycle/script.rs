@@ -246,6 +246,7 @@ impl<'a> Run<'a> {
             edited_seeds: None,
             resolved_seeds: Vec::new(),
             leaving_since: None,
+            announced_at: None,
             ready_since: None,
             has_second_database: false,
             is_overridden: false,
