@@ -293,11 +293,22 @@ where
                 // The reply reconnects the nodes after a restart, so this is counted but is no failure.
                 if let Some(why) = why {
                     self.effects.counters.reject(why.0);
+                    self.on_stray_packet(why);
                 }
                 self.effects.emit_packet(from, bytes);
             }
             Ok(Arrival::Nothing) => {}
-            Err(why) => self.effects.reject_from(None, Some(from), why.0),
+            Err(why) => {
+                self.effects.reject_from(None, Some(from), why.0);
+                self.on_stray_packet(why);
+            }
+        }
+    }
+
+    fn on_stray_packet(&mut self, why: Malformed) {
+        if self.effects.counters.rejected().contains(&(why.0, 1)) {
+            self.turn(|p, cx| p.on_stray_packet(cx));
+            self.settle();
         }
     }
 

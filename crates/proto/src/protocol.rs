@@ -46,6 +46,12 @@ pub trait Protocol: Sized {
         let _ = (cx, lost);
     }
 
+    /// Called for the first datagram of each kind that fails verification. It may be meant for an earlier process at the same
+    /// address, but anybody can have sent it.
+    fn on_stray_packet(&mut self, cx: &mut Context<'_, Self>) {
+        let _ = cx;
+    }
+
     /// Piggybacks messages on an outgoing packet, or writes to a stream that has send credit. Offer messages to `room` until it
     /// returns one.
     ///

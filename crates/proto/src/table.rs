@@ -155,6 +155,11 @@ macro_rules! compose {
                 self.drain(cx);
             }
 
+            fn on_stray_packet(&mut self, cx: &mut $crate::Context<'_, Self>) {
+                $(_ = self.$lend(cx, |part, cx| part.on_stray_packet(cx));)+
+                self.drain(cx);
+            }
+
             fn fill(&mut self, cx: &mut $crate::Context<'_, Self>, to: $crate::Outlet, room: &mut $crate::Room<'_, Self::Message>) {
                 let owner = match to {
                     $crate::Outlet::Packet(_) => None,

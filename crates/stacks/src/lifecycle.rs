@@ -47,7 +47,8 @@ use probes::Probes;
 use seeds::Seeds;
 use std::net::SocketAddr;
 
-/// How long a node waits to be called before it concludes that no cluster knows it: four calls, of about three members each.
+/// How long a node waits to be called before it concludes that no cluster knows it: four calls, of about three members each. A new
+/// node waits for two probe periods if that is longer.
 pub const LISTEN_TIME: Duration = Duration::from_secs(2);
 /// The interval at which a seed that is not a live member is called.
 const CALL_INTERVAL: Duration = Duration::from_millis(500);
@@ -220,6 +221,10 @@ impl Protocol for Lifecycle {
 
     fn on_stored(&mut self, _: &mut Context<'_, Self>, receipt: Receipt, outcome: Result<(), PersistError>) {
         self.link.marker.on_stored(receipt, outcome.is_ok());
+    }
+
+    fn on_stray_packet(&mut self, cx: &mut Context<'_, Self>) {
+        self.link.on_stray_packet(cx.now);
     }
 
     fn on_pause(&mut self, cx: &mut Context<'_, Self>, _: Duration) {

@@ -41,10 +41,10 @@ impl Swim {
         self.send_leave(cx);
     }
 
-    /// Returns whether the node has announced its leave to live members, none of which has acknowledged it.
+    /// Returns whether the node has announced its leave, and no member has acknowledged that although some have not left.
     pub fn is_leave_unconfirmed(&self) -> bool {
-        self.active.leave.as_ref().is_some_and(|leave| leave.announce_leave && leave.acks == 0 && !leave.unacked.is_empty())
-            && !self.is_partial()
+        let is_unacknowledged = self.active.leave.as_ref().is_some_and(|leave| leave.announce_leave && leave.acks == 0);
+        is_unacknowledged && !self.is_partial() && self.members().any(|member| member.status != Status::Left)
     }
 
     /// Marks the local node as left and stops probing, refuting and joining. `announce_leave` enables the `Left` update.

@@ -68,6 +68,11 @@ struct Overdue {
 }
 
 impl Swim {
+    /// Returns the configured interval between probes.
+    pub fn probe_interval(&self) -> Duration {
+        self.config.probe_every
+    }
+
     /// Returns the factor, from 1 to 16, by which slow round trips currently lengthen all timeouts and intervals.
     pub fn slowdown(&self) -> f64 {
         f64::from(self.active.pacing.slowdown) / f64::from(UNIT)

@@ -134,6 +134,13 @@ impl Swim {
         self.flush(cx);
     }
 
+    /// Writes the leave of a stored member now, so that a restart does not wait for it.
+    pub(crate) fn store_leave(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
+        if self.active.persistence.as_ref().is_some_and(|persistence| persistence.persisted.members.contains_key(&peer)) {
+            self.flush(cx);
+        }
+    }
+
     /// Starts a join through the stored members, except those that have been dead for longer than the tombstone time.
     pub(crate) fn rejoin(&mut self, cx: &mut Context<'_, Self>) {
         let tombstone = self.config.tombstone.as_millis() as u64;

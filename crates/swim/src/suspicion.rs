@@ -107,6 +107,11 @@ pub fn suspicion_timeout(config: &Config, n: u32, confirmations: u32) -> Duratio
 }
 
 impl Swim {
+    /// Returns whether any member is suspect.
+    pub fn has_suspects(&self) -> bool {
+        !self.active.suspicions.by_peer.is_empty()
+    }
+
     pub(crate) fn on_suspect(
         &mut self,
         cx: &mut Context<'_, Self>,

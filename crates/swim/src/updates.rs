@@ -188,6 +188,7 @@ impl Swim {
         if prune {
             cx.set_peer_record(peer, None);
         }
+        self.store_leave(cx, peer);
     }
 
     /// Sets a member's status to dead or left, ends its suspicion, and emits the event.

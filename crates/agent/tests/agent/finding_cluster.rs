@@ -110,6 +110,16 @@ fn a_rebuilt_seed_gets_the_data_of_its_peers_before_it_answers() {
 }
 
 #[test]
+fn a_seed_that_is_replaced_at_once_under_another_name_is_found() {
+    let cluster = Cluster::new("");
+    let [a, _b, _c] = cluster.form("a");
+    drop(a);
+    let _d = Agent::spawn(&mut cluster.machine.command(&["agent", "--node", "d", "--bind", cluster.address("a")]));
+    cluster.succeed("d", "wait --ready --timeout 2m");
+    assert_eq!(cluster.succeed("d", "kv get config"), "production");
+}
+
+#[test]
 fn an_agent_that_has_not_reached_its_seed_gives_no_false_answer() {
     let cluster = Cluster::new("");
     let _a = cluster.start("a", &["b"]);

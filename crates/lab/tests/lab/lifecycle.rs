@@ -141,6 +141,22 @@ fn every_pair_of_factors_passes() {
 }
 
 #[test]
+fn scenarios_that_need_more_than_two_factors_pass() {
+    let scenarios = [
+        // A leave is on disk before the node that heard of it stops.
+        "seeds=first,n0=leave:kept:2,n1=leave:kept:1",
+        "seeds=all,n0=leave:wiped:2,n1=power:kept:1,tcp=n0,expect",
+        // New nodes that meet as the network returns listen for their cluster again.
+        "seeds=none,n0=kill:none:1,n1=runs,cut=n0,joiner,expect",
+        // A member without UDP finds a rebuilt seed that a joiner has reached first.
+        "seeds=none,n0=power:none:1,n1=runs,udp=n1,joiner,remedy",
+    ];
+    for seed in 1..=5 {
+        assert_pass(&scenarios.map(|text| text.parse().unwrap()), seed);
+    }
+}
+
+#[test]
 #[cfg(feature = "mutants")]
 fn each_invariant_catches_its_mutants() {
     let outcomes = lifecycle::mutants::run(1, 2, || {});

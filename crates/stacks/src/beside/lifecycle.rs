@@ -23,8 +23,9 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
         match *message {
             swim::Message::Ping { seq, .. } if answers_probes => {
                 let Some(probe) = Probe::from_seq(seq) else {
-                    if self.core.swim.is_empty() {
-                        self.call_lifecycle(cx, |lifecycle, cx| lifecycle.on_ping_of_stranger(cx.now));
+                    let is_searching = self.lifecycle.get().is_some_and(Lifecycle::is_searching);
+                    if is_searching && from.peer.is_none_or(|peer| !self.core.swim.contains(peer)) {
+                        self.call_lifecycle(cx, |lifecycle, cx| lifecycle.on_ping_of_stranger(from, cx.now));
                     }
                     return None;
                 };

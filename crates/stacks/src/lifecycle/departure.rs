@@ -4,6 +4,7 @@
 
 use super::Phase;
 use crate::Full;
+use crate::core::CoreWiring;
 use bruit_history::{self as history, EntryId, Operation};
 use bruit_kv::{HandoverState, Kv};
 use bruit_proto::{Context, Duration, Peers, Time, mutant};
@@ -16,6 +17,8 @@ pub const DEFAULT_HANDOVER_TIMEOUT: Duration = Duration::from_secs(8);
 const RECORD_TIMEOUT: Duration = Duration::from_secs(2);
 /// The upper bound on waiting for a leave to be acknowledged, regardless of the configuration of membership.
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a node that has left waits for its disk.
+const STORE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The interval between attempts to append. The history refuses entries while a new node is fetching it, which takes up to five
 /// seconds, and while the disk is behind.
 const APPEND_INTERVAL: Duration = Duration::from_millis(100);
@@ -48,6 +51,10 @@ enum Step {
     Announcing {
         deadline: Time,
     },
+    /// The members that have left meanwhile are being written, so that a restart does not wait for them.
+    Storing {
+        deadline: Time,
+    },
     Left,
 }
 
@@ -67,7 +74,7 @@ impl Departing {
         match self.step {
             Step::None => None,
             Step::HandingOver(_) => Some(Phase::HandingOver),
-            Step::Recording { .. } | Step::Recorded | Step::Announcing { .. } => Some(Phase::Leaving),
+            Step::Recording { .. } | Step::Recorded | Step::Announcing { .. } | Step::Storing { .. } => Some(Phase::Leaving),
             Step::Left => Some(Phase::Left),
         }
     }
@@ -118,8 +125,19 @@ impl Departing {
         }
     }
 
-    pub(super) fn on_gone(&mut self) {
-        self.step = Step::Left;
+    pub(super) fn on_gone(&mut self, now: Time) {
+        if !matches!(self.step, Step::Left) {
+            self.step = Step::Storing { deadline: now + STORE_TIMEOUT };
+        }
+    }
+
+    /// Lets the join finish before it is recorded. Its first peer is the seed, from which all joiners would fetch the history.
+    pub(super) fn on_first_peer(&mut self, now: Time) {
+        self.next_append = now + APPEND_INTERVAL;
+    }
+
+    pub(super) fn on_joined(&mut self, now: Time) {
+        self.next_append = now;
     }
 
     /// Takes the steps that are due. Returns the next deadline.
@@ -144,7 +162,7 @@ impl Departing {
             Step::Recorded => true,
             // Membership has begun to leave by itself, or has lost the node's name.
             Step::None | Step::HandingOver(_) => full.swim().is_leaving(),
-            Step::Announcing { .. } | Step::Left => false,
+            Step::Announcing { .. } | Step::Storing { .. } | Step::Left => false,
         };
         if is_recorded {
             self.step = Step::Announcing { deadline: cx.now + ANNOUNCE_TIMEOUT };
@@ -152,7 +170,15 @@ impl Departing {
                 full.leave(cx);
             }
         }
+        if matches!(self.step, Step::Storing { .. }) {
+            full.with_swim(cx, |swim, cx| swim.store_members(cx));
+        }
         match self.step {
+            Step::Storing { deadline } if cx.now < deadline && full.swim().is_storing() => Some(deadline),
+            Step::Storing { .. } => {
+                self.step = Step::Left;
+                None
+            }
             Step::Announcing { deadline } if cx.now >= deadline => {
                 self.step = Step::Left;
                 None

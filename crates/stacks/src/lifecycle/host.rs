@@ -5,7 +5,7 @@ use super::{Config, Departure, Lifecycle, Listener, Phase, Seed, SeedAddress, St
 use crate::beside::{Host, at};
 use crate::{Event, Full, FullEvent};
 use bruit_history::{self as history, EntryId, Operation};
-use bruit_proto::{Context, Duration, Peers, Restored};
+use bruit_proto::{Change, Context, Duration, Peers, Restored};
 use std::sync::Arc;
 
 #[derive(Default)]
@@ -13,6 +13,7 @@ struct LifecycleHost {
     departing: Departing,
     listener: Option<Listener>,
     has_started: bool,
+    has_met_peer: bool,
 }
 
 impl Host<Full> for LifecycleHost {
@@ -23,8 +24,16 @@ impl Host<Full> for LifecycleHost {
                     lifecycle.link.on_member(swim, *peer, *change, cx.now);
                     lifecycle.seeds.on_member(swim, *peer);
                 });
+                if *change == Change::Up && !std::mem::replace(&mut self.has_met_peer, true) {
+                    self.departing.on_first_peer(cx.now);
+                    full.lifecycle_mut().probes.on_first_peer(cx.now);
+                }
             }
-            FullEvent::Core(Event::Gone) => self.departing.on_gone(),
+            FullEvent::Core(Event::Joined { .. }) => {
+                self.departing.on_joined(cx.now);
+                full.lifecycle_mut().probes.ask_now();
+            }
+            FullEvent::Core(Event::Gone) => self.departing.on_gone(cx.now),
             FullEvent::Own(event) => self.departing.on_history_event(event, full.swim().is_empty()),
             _ => {}
         }
@@ -43,8 +52,7 @@ impl Host<Full> for LifecycleHost {
         });
         let link = &full.lifecycle().link;
         let phase = self.departing.phase().unwrap_or(link.phase);
-        let leave_unconfirmed =
-            phase == Phase::Left && (full.swim().is_leave_unconfirmed() || !link.lost.is_empty() && full.swim().is_empty());
+        let leave_unconfirmed = phase == Phase::Left && full.swim().is_leave_unconfirmed();
         let status = Status { phase, wait: link.wait, handover_failed: self.departing.handover_failed, leave_unconfirmed };
         if std::mem::replace(&mut full.lifecycle_mut().status, status) != status {
             full.drain(cx);
@@ -175,6 +183,7 @@ impl Lifecycle {
     }
 
     /// Returns `Searching`, `Member` or `CutOff`, also while the node leaves.
+    #[cfg(feature = "state")]
     pub(crate) fn link_phase(&self) -> Phase {
         self.link.phase
     }

@@ -61,6 +61,11 @@ pub(super) struct Link {
     pub(super) listen_until: Time,
     /// Until then a cluster is known to be running, whose confirmation the node waits for.
     called_until: Time,
+    /// The last unknown node that has pinged this one, and until when it is awaited.
+    stranger: Option<(Option<PeerId>, Time)>,
+    /// How long this node listens if it is new: zero if no other node can know its address.
+    listen_time: Duration,
+    has_had_stray_packet: bool,
     has_met_peer: bool,
     /// Whether the node was alone and joining at the end of the last turn.
     was_joining: bool,
@@ -77,6 +82,11 @@ fn has_witness(swim: &Swim, peer: PeerId) -> bool {
     swim.last_suspicion(peer).is_none_or(|record| {
         record.end.is_some_and(|end| end.from.is_some()) || record.accusers.iter().any(|(by, _)| *by != swim.me().id())
     })
+}
+
+/// Returns how long a new node listens. Members that have not missed a seed do not call it, but probe it within two periods.
+fn listen_time(swim: &Swim) -> Duration {
+    LISTEN_TIME.max(swim.probe_interval() * 2)
 }
 
 /// Counts the nodes that are alive, up to `limit`. Members with the same address are successive processes of one node.
@@ -107,6 +117,9 @@ impl Link {
             started: Time::ZERO,
             listen_until: Time::ZERO,
             called_until: Time::ZERO,
+            stranger: None,
+            listen_time: listen_time(swim),
+            has_had_stray_packet: false,
             has_met_peer: false,
             was_joining: false,
             is_overridden: false,
@@ -129,23 +142,36 @@ impl Link {
         self.called_until = now + LISTEN_TIME;
     }
 
-    /// Notes that a node which knows nobody was pinged. The members of a seed that was rebuilt at once have not missed it, so they
-    /// do not call it, and their next ping may be several periods away.
-    pub(super) fn on_pinged(&mut self, now: Time) {
+    /// Notes an ordinary ping of a node that is not a live member, and so has known an earlier process at this address.
+    pub(super) fn on_ping_of_stranger(&mut self, peer: Option<PeerId>, now: Time) {
         if !self.knows_cluster() {
-            self.called_until = now + RETURN_TIME;
+            self.stranger = Some((peer, now + self.listen_time * 2));
         }
     }
 
+    /// Gives the sender of a packet for an earlier process time to miss that process and call. The packet is no proof of a cluster,
+    /// so this happens only once.
+    pub(super) fn on_stray_packet(&mut self, now: Time) {
+        if !self.knows_cluster() && !std::mem::replace(&mut self.has_had_stray_packet, true) {
+            self.listen_until = self.listen_until.max(now + self.listen_time * 3);
+        }
+    }
+
+    /// Returns until when a new node waits for a cluster that has shown itself.
+    fn awaits_cluster_until(&self) -> Time {
+        self.stranger.map_or(self.called_until, |(_, until)| until.max(self.called_until))
+    }
+
     /// Keeps an answer if it can confirm the member list, and returns whether it can.
-    pub(super) fn offer(&mut self, witness: Witness) -> bool {
+    pub(super) fn offer(&mut self, witness: Witness, swim: &Swim) -> bool {
         let counts = match witness.standing {
             Standing::Member => true,
             _ if mutant("unconfirmed peer vouches for the cluster") => true,
             Standing::Unconfirmed => self.knows_cluster(),
             Standing::New { .. } => self.returned.contains(&witness.peer),
         };
-        if counts && self.phase != Phase::Member {
+        let is_worse = witness.digest != swim.digest() && self.confirmation(swim).is_some();
+        if counts && !is_worse && self.phase != Phase::Member {
             self.witness = Some(witness);
         }
         counts
@@ -180,7 +206,10 @@ impl Link {
 
     fn on_member_up(&mut self, peer: PeerId, now: Time) {
         let is_first = !std::mem::replace(&mut self.has_met_peer, true);
-        self.called_until = self.called_until.min(now + LISTEN_TIME);
+        if let Some((_, until)) = self.stranger.as_mut().filter(|(stranger, _)| stranger.is_none_or(|other| other == peer)) {
+            // The rest of its cluster follows with the sync.
+            *until = (*until).min(now + CALL_INTERVAL);
+        }
         if self.lost.remove(&peer) {
             self.returned.insert(peer);
             self.listen_until = now + if self.past == Past::Member { RETURN_TIME } else { LISTEN_TIME };
@@ -188,6 +217,9 @@ impl Link {
             // The node took itself for the first, and has now joined another cluster.
             self.phase = Phase::Searching;
             self.past = Past::New;
+            self.listen_until = now + LISTEN_TIME;
+        } else if is_first && !self.knows_cluster() && now >= self.listen_until && !self.listen_time.is_zero() {
+            // Nothing shows that the network worked while the node listened.
             self.listen_until = now + LISTEN_TIME;
         }
     }
@@ -216,10 +248,11 @@ impl Link {
 
 impl Lifecycle {
     pub(super) fn start_link(&mut self, cx: Cx<'_, '_>) {
-        let listens =
-            self.link.knows_cluster() || (self.config.may_be_seed && !mutant("new node does not listen for its cluster"));
         self.link.started = cx.now;
-        self.link.listen_until = if listens { cx.now + LISTEN_TIME } else { cx.now };
+        if !self.config.may_be_seed || mutant("new node does not listen for its cluster") {
+            self.link.listen_time = Duration::ZERO;
+        }
+        self.link.listen_until = cx.now + if self.link.knows_cluster() { LISTEN_TIME } else { self.link.listen_time };
         if !self.link.knows_cluster() && (self.config.has_seeds || self.config.bootstrap_expect > 1) {
             self.link.marker.set(cx, true);
         }
@@ -278,7 +311,8 @@ impl Lifecycle {
                 }
             }
         }
-        let deadlines = [self.link.listen_until, self.link.called_until, self.link.started + RECALL_TIME];
+        let deadlines =
+            [self.link.listen_until, self.link.called_until, self.link.awaits_cluster_until(), self.link.started + RECALL_TIME];
         deadlines.into_iter().filter(|at| *at > cx.now && self.link.phase != Phase::Member).min()
     }
 
@@ -316,7 +350,7 @@ impl Lifecycle {
         }
         let expected = self.config.bootstrap_expect;
         let met = count_nodes(swim, expected);
-        let obstacle = if now < self.link.called_until {
+        let obstacle = if now < self.link.awaits_cluster_until() {
             Some(Wait::Confirmation)
         } else if !self.seeds.is_resolved() {
             Some(Wait::Lookup)

@@ -5,7 +5,7 @@
 
 use super::link::Witness;
 use super::message::{Answer, Probe, Standing};
-use super::{CALL_INTERVAL, Cx, Lifecycle, Phase, Request, earliest};
+use super::{CALL_INTERVAL, Cx, LISTEN_TIME, Lifecycle, Phase, Request, earliest};
 use bruit_kit::Backoff;
 use bruit_proto::{Class, Duration, Origin, PeerId, Peers, Time};
 use bruit_swim::Swim;
@@ -17,9 +17,9 @@ const CALLERS: u32 = 3;
 /// The maximum number of seeds that a node calls in one interval.
 const MAX_CALLS: usize = 4;
 /// The delay until a peer is asked again, if there was no answer or the member lists differed.
-const ASK_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), ASK_INTERVAL);
+const ASK_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
 /// The delay after an answer that does not count. Its sender reports a change by itself, so this only makes up for loss.
-const ASK_INTERVAL: Duration = Duration::from_secs(1);
+const ASK_INTERVAL: Duration = LISTEN_TIME;
 /// After this many probes without progress, a node also uses TCP, and starts a sync instead of leaving that to membership.
 const ESCALATION_THRESHOLD: u32 = 2;
 /// The deadline of a probe over TCP. At most twice [`MAX_CALLS`] + 17 are opened in that time.
@@ -59,6 +59,11 @@ impl Probes {
         self.attempts = 0;
     }
 
+    /// Lets a join finish before the node asks. Its first peer may not know it yet, unlike the seed.
+    pub(super) fn on_first_peer(&mut self, now: Time) {
+        self.next_ask = now + ASK_BACKOFF.delay(0);
+    }
+
     /// Drops the input of a turn. A node that has announced its leave confirms nobody.
     pub(super) fn discard_input(&mut self, cx: Cx<'_, '_>) {
         self.answers.clear();
@@ -76,9 +81,8 @@ impl Lifecycle {
         self.probes.received.push((from, probe));
     }
 
-    /// Handles an ordinary ping to a node without peers. Its sender lists an earlier process at this address as a member.
-    pub(crate) fn on_ping_of_stranger(&mut self, now: Time) {
-        self.link.on_pinged(now);
+    pub(crate) fn on_ping_of_stranger(&mut self, from: Origin, now: Time) {
+        self.link.on_ping_of_stranger(from.peer, now);
     }
 
     pub(crate) fn on_answer(&mut self, cx: Cx<'_, '_>, from: Origin, answer: Answer) {
@@ -108,7 +112,7 @@ impl Lifecycle {
             if self.link.phase == Phase::Member {
                 continue;
             }
-            if !self.link.offer(Witness { peer, standing, digest }) {
+            if !self.link.offer(Witness { peer, standing, digest }, swim) {
                 self.probes.next_ask = cx.now + ASK_INTERVAL;
                 self.probes.attempts = 0;
             } else if digest != swim.digest() && self.probes.attempts > ESCALATION_THRESHOLD {
@@ -177,7 +181,7 @@ impl Lifecycle {
         } else if cx.now >= self.probes.next_ask {
             self.ask(cx, swim);
         }
-        let calls = self.seeds.has_missing();
+        let calls = self.seeds.to_call(swim).next().is_some();
         if calls && cx.now >= self.probes.next_call {
             self.call_missing_seeds(cx, swim);
         }
@@ -229,15 +233,15 @@ impl Lifecycle {
         self.probes.unanswered = self.probes.unanswered.saturating_add(1);
     }
 
-    /// Calls the seeds that are not live members. One may have been rebuilt, and then knows nobody.
+    /// Calls the seeds that are not alive. One may have been rebuilt, and then knows nobody.
     fn call_missing_seeds(&mut self, cx: Cx<'_, '_>, swim: &Swim) {
         self.probes.next_call = cx.now + CALL_INTERVAL;
         let is_member = self.link.phase == Phase::Member;
         if is_member && cx.rng.below(swim.len() + 1) >= CALLERS {
             return;
         }
-        let missing = self.seeds.missing();
-        let count = missing.len();
+        let missing = self.seeds.to_call(swim);
+        let count = missing.clone().count();
         let first = self.probes.calls * MAX_CALLS % count;
         self.probes.calls += 1;
         // A node that is alone and new opens connections to its seeds anyway.

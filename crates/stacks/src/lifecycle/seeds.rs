@@ -2,7 +2,7 @@
 
 use super::message::{FULL_CLEARANCE, MAX_TOKEN, Standing};
 use bruit_proto::{PeerId, Peers};
-use bruit_swim::{Member, Swim};
+use bruit_swim::{Member, Status, Swim};
 use std::net::SocketAddr;
 
 /// The maximum number of seed addresses that are tracked: as many as a node keeps contacts, at 64 bytes each.
@@ -169,6 +169,13 @@ impl Seeds {
 
     pub(super) fn missing(&self) -> impl ExactSizeIterator<Item = &Tracked> + Clone {
         self.missing.iter().map(|index| &self.tracked[*index])
+    }
+
+    /// Returns the seeds that are missing or suspect.
+    pub(super) fn to_call(&self, swim: &Swim) -> impl Iterator<Item = &Tracked> + Clone {
+        let tracked = if swim.has_suspects() { &self.tracked[..] } else { &[] };
+        let is_suspect = |peer| swim.member(peer).is_some_and(|member| member.status == Status::Suspect);
+        self.missing().chain(tracked.iter().filter(move |seed| seed.member.is_some_and(is_suspect)))
     }
 
     pub(super) fn has_missing(&self) -> bool {

@@ -5,7 +5,7 @@ use bruit::stacks::Full;
 use bruit::stacks::kv::{Kv, Mutation};
 use bruit::stacks::lifecycle::{Config, Seed};
 use bruit::testkit::{Cluster, Links};
-use bruit::{CoreConfig, Local};
+use bruit::{CoreConfig, Local, Profile};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,6 +23,10 @@ struct Agents {
 
 impl Agents {
     fn new(seeds: Vec<Vec<u32>>, bootstrap_expect: u32, seed: u64) -> Agents {
+        Agents::with_profile(Profile::Lan, seeds, bootstrap_expect, seed)
+    }
+
+    fn with_profile(profile: Profile, seeds: Vec<Vec<u32>>, bootstrap_expect: u32, seed: u64) -> Agents {
         let has_seeds: Vec<bool> = seeds.iter().map(|seeds| !seeds.is_empty()).collect();
         let make = move |local: &Local| {
             let mut config = Config::default();
@@ -30,7 +34,7 @@ impl Agents {
             config.may_be_seed = true;
             config.bootstrap_expect = bootstrap_expect;
             let kv = Kv::new(local.record.id(), Arc::default(), Full::take_kv(&mut local.restored.clone())).unwrap();
-            Full::full(local.seed, CoreConfig::default(), Default::default(), Arc::clone(&local.record), &local.restored)
+            Full::full(local.seed, CoreConfig::of(profile), Default::default(), Arc::clone(&local.record), &local.restored)
                 .with_lifecycle(config, Box::new(drop))
                 .with_state(Arc::default(), &local.restored)
                 .with_kv(kv, Box::new(drop))
@@ -127,6 +131,33 @@ fn seed_that_is_rebuilt_at_once_is_found_despite_heavy_loss() {
 }
 
 #[test]
+fn seed_that_is_rebuilt_at_once_is_found_with_long_probe_periods() {
+    for seed in 0..20 {
+        let mut agents = Agents::with_profile(Profile::Wan, vec![vec![], vec![0], vec![0]], 1, seed);
+        agents.until_members(0..3);
+        agents.cluster.run(secs(10) + Duration::from_millis(250 * seed));
+        agents.cluster.kill(0);
+        agents.cluster.wipe(0);
+        agents.restart(0);
+        agents.until_members([0]);
+        assert_eq!(agents.cluster.protocol(0).swim().members().count(), 3, "seed {seed}");
+    }
+}
+
+#[test]
+fn nodes_that_leave_together_do_not_wait_for_each_other() {
+    let mut agents = Agents::star(2, 1);
+    for i in 0..2 {
+        agents.cluster.leave(i);
+    }
+    agents.cluster.run(secs(20));
+    let has_seen_leave = |i: &u32| agents.cluster.members(*i).iter().all(|member| member.status == bruit::Status::Left);
+    let last = (0..2).find(has_seen_leave).expect("one node has seen the other leave");
+    agents.restart(last);
+    assert!(agents.until_members([last]) < secs(3));
+}
+
+#[test]
 fn nodes_that_are_each_others_seeds_form_a_cluster() {
     for seeds in [vec![vec![1], vec![0]], vec![vec![1], vec![2], vec![0]], vec![(0..20).collect(); 20]] {
         let n = seeds.len() as u32;
@@ -211,6 +242,30 @@ fn a_newcomer_does_not_confirm_a_node_that_is_cut_off() {
     assert_eq!([2, 3].map(|i| agents.phase(i)), [Phase::CutOff, Phase::Searching]);
     agents.cluster.heal();
     agents.until_members(0..4);
+}
+
+#[test]
+fn a_newcomer_does_not_end_the_wait_for_a_failed_members_data() {
+    let mut agents = Agents::new(vec![vec![], vec![0], vec![0]], 1, 1);
+    agents.cluster.kill(2);
+    agents.cluster.run(secs(10));
+    let put = [Mutation { key: "k".into(), value: Some(b"v".to_vec()), ttl: None, only_if: None }];
+    agents.cluster.command(1, |full, cx| full.write(cx, &put, None)).unwrap().unwrap();
+    agents.cluster.kill(0);
+    agents.cluster.wipe(0);
+    agents.cluster.run(secs(10));
+    agents.restart(0);
+    while agents.cluster.protocol(0).swim().members().count() == 1 {
+        agents.cluster.run(Duration::from_micros(100));
+    }
+    agents.cluster.kill(1);
+    agents.cluster.run(secs(20));
+    agents.restart(2);
+    agents.cluster.run(secs(60));
+    assert_eq!([0, 2].map(|i| agents.cluster.protocol(i).kv().unwrap().id()), [0, 0]);
+    agents.cluster.command(0, |full, cx| full.force_leave(cx, "node-001", false)).unwrap();
+    agents.cluster.run(secs(20));
+    assert!([0, 2].into_iter().all(|i| agents.cluster.protocol(i).kv().unwrap().is_ready()));
 }
 
 #[test]

@@ -71,15 +71,16 @@ fn simulated_leave_reports_a_failed_handover() {
 
 #[test]
 fn leave_that_reaches_nobody_is_reported() {
-    for isolated_for in [None, Some(Duration::ZERO), Some(Duration::from_secs(60))] {
-        let mut cluster = Cluster::new(3);
+    let isolations = [None, Some(Duration::ZERO), Some(Duration::from_secs(60))];
+    for (n, isolated_for) in [2, 3].into_iter().flat_map(|n| isolations.map(|isolation| (n, isolation))) {
+        let mut cluster = Cluster::new(n);
         cluster.run_until(converged).expect("the cluster forms");
         cluster.run(Duration::from_secs(5));
         if let Some(duration) = isolated_for {
-            cluster.partition(&[2]);
+            cluster.partition(&[1]);
             cluster.run(duration);
         }
-        assert_eq!(cluster.node(2).leave(), Ok(()));
-        assert_eq!(cluster.node(2).lifecycle().unwrap().leave_unconfirmed, isolated_for.is_some(), "{isolated_for:?}");
+        assert_eq!(cluster.node(1).leave(), Ok(()));
+        assert_eq!(cluster.node(1).lifecycle().unwrap().leave_unconfirmed, isolated_for.is_some(), "{n}, {isolated_for:?}");
     }
 }

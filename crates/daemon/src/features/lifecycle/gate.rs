@@ -14,8 +14,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout_at;
 
-/// For this long after the start, a request for the cluster's data waits for the agent to find or form its cluster. That takes up
-/// to four seconds if nothing is in the way.
+/// For this long after the start, a request for the cluster's data waits for the agent to find or form its cluster. It also waits
+/// for as long as the agent listens.
 const HOLD_TIME: Duration = Duration::from_secs(5);
 
 /// The routes that read the key-value store, whose replica is served during a partition. Nothing else outlasts a restart.
@@ -32,6 +32,7 @@ pub(crate) async fn gate(State(agent): State<Arc<Agent>>, request: Request, next
     if is_starting(agent.node.lifecycle()) {
         let mut prefixes = FEATURES.iter().flat_map(|feature| feature.cluster_paths);
         if prefixes.any(|prefix| crate::api::is_below(request.uri().path(), prefix)) {
+            _ = agent.node.wait_for_lifecycle(|status| !status.is_listening()).await;
             _ = timeout_at(agent.started + HOLD_TIME, agent.node.wait_for_lifecycle(|status| !is_starting(status))).await;
         }
     }
