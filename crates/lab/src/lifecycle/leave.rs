@@ -33,9 +33,13 @@ impl Run<'_> {
                 self.truth.process_mut(node).announced_at.get_or_insert(now);
             }
             let status = self.hosts.world.protocol(node).lifecycle().status();
-            if status.phase == Phase::Left {
+            let has_ended_handover = matches!(status.phase, Phase::Leaving | Phase::Left);
+            if has_ended_handover && !std::mem::replace(&mut self.truth.process_mut(node).has_ended_handover, true) {
                 self.check_handover(node, status.handover_failed)?;
+            }
+            if status.phase == Phase::Left {
                 self.truth.remove_member(node, node);
+                self.record_heard_leaves(node);
                 self.stop(node, Stop::Leave);
             } else if !status.phase.is_departing() {
                 self.check_handover(node, true)?;
@@ -48,6 +52,15 @@ impl Run<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Records the leaves that a stopping node has heard of, although they have not ended yet.
+    fn record_heard_leaves(&mut self, node: u32) {
+        let live = self.hosts.live_members(node);
+        let has_left = |other: &u32| self.truth.process(*other).announced_at.is_some() && !live.contains(other);
+        for other in self.truth.running().filter(has_left).collect::<Vec<_>>() {
+            self.truth.host_mut(node).members.remove(&other);
+        }
     }
 
     fn check_handover(&mut self, node: u32, has_failed: bool) -> Step {

@@ -246,6 +246,7 @@ impl<'a> Run<'a> {
             edited_seeds: None,
             resolved_seeds: Vec::new(),
             leaving_since: None,
+            has_ended_handover: false,
             announced_at: None,
             ready_since: None,
             has_second_database: false,

@@ -20,6 +20,8 @@ pub(super) struct Process {
     pub(super) resolved_seeds: Vec<u32>,
     /// When it was told to leave.
     pub(super) leaving_since: Option<Duration>,
+    /// Whether it has gone on from its handover to the leave itself.
+    pub(super) has_ended_handover: bool,
     /// When it began to announce its leave.
     pub(super) announced_at: Option<Duration>,
     /// When it was first ready.
