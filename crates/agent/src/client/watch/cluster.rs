@@ -14,13 +14,39 @@ use bruit_api::service::{Instance, Instances};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
 pub(super) struct Source<'a> {
     subject: Subject<'a>,
     filter: Filter,
-    /// The process of the agent at the last snapshot, if it had a live peer.
-    had_peers: Option<ProcessId>,
+    /// The cluster at the last snapshot, if the agent had a live peer.
+    earlier: Option<EarlierCluster>,
+}
+
+struct EarlierCluster {
+    process: ProcessId,
+    live: Vec<String>,
+    /// Whether a later process of the agent has been seen alone.
+    was_forgotten: bool,
+    /// When that process was first seen with a peer.
+    found_at: Option<Instant>,
+}
+
+/// How long an agent that was alone may take to learn the other members from the first that finds it.
+const REUNION_TIME: Duration = Duration::from_secs(5);
+
+impl EarlierCluster {
+    /// Returns whether a later process of the agent, which lists `members`, has yet to find this cluster.
+    fn is_missing_from(&mut self, members: &[Member]) -> bool {
+        if members.len() == 1 {
+            self.was_forgotten = true;
+            self.found_at = None;
+            return true;
+        }
+        let has_all = self.live.iter().all(|name| members.iter().any(|member| member.name == *name));
+        self.was_forgotten && !has_all && self.found_at.get_or_insert_with(Instant::now).elapsed() < REUNION_TIME
+    }
 }
 
 enum Subject<'a> {
@@ -31,15 +57,15 @@ enum Subject<'a> {
 
 impl<'a> Source<'a> {
     pub(super) fn members(filter: Filter, status: Option<&'a str>) -> Source<'a> {
-        Source { subject: Subject::Members { status }, filter, had_peers: None }
+        Source { subject: Subject::Members { status }, filter, earlier: None }
     }
 
     pub(super) fn ring(filter: Filter) -> Source<'a> {
-        Source { subject: Subject::Ring, filter, had_peers: None }
+        Source { subject: Subject::Ring, filter, earlier: None }
     }
 
     pub(super) fn service(name: &'a str) -> Source<'a> {
-        Source { subject: Subject::Service(name), filter: Filter::all(), had_peers: None }
+        Source { subject: Subject::Service(name), filter: Filter::all(), earlier: None }
     }
 
     /// Publishes snapshots for as long as the agent can be relied on.
@@ -86,7 +112,8 @@ impl<'a> Source<'a> {
     /// Rejects the view of an agent that has started a new cluster by itself. It could not tell the loss of its disk from a first
     /// start, but this watch has seen its peers.
     async fn check_same_cluster(&mut self, session: &Session<'_>, members: &[Member]) -> Result<(), Failure> {
-        let has_forgotten = members.len() == 1 && self.had_peers.is_some_and(|earlier| earlier != session.process);
+        let earlier = self.earlier.as_mut().filter(|earlier| earlier.process != session.process);
+        let has_forgotten = earlier.is_some_and(|earlier| earlier.is_missing_from(members));
         if has_forgotten && !session.get::<ReplicaStatus>("/v1/database").await?.accepted {
             return Err(unavailable(
                 "the agent has restarted and has not found the other members yet; if they are gone for good, restart this watch",
@@ -94,7 +121,9 @@ impl<'a> Source<'a> {
         }
         session.verify().await?;
         let live = members.iter().filter(|member| matches!(member.status, MemberStatus::Alive | MemberStatus::Suspect));
-        self.had_peers = (live.count() > 1).then_some(session.process);
+        let live: Vec<String> = live.map(|member| member.name.clone()).collect();
+        self.earlier =
+            (live.len() > 1).then_some(EarlierCluster { process: session.process, live, was_forgotten: false, found_at: None });
         Ok(())
     }
 
