@@ -48,7 +48,7 @@ use seeds::Seeds;
 use std::net::SocketAddr;
 
 /// How long a node waits to be called before it concludes that no cluster knows it: four calls, of about three members each. A new
-/// node waits for two probe periods if that is longer.
+/// node waits for two probe periods if that is longer, up to ten seconds.
 pub const LISTEN_TIME: Duration = Duration::from_secs(2);
 /// The interval at which a seed that is not a live member is called.
 const CALL_INTERVAL: Duration = Duration::from_millis(500);

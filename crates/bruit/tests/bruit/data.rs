@@ -101,8 +101,11 @@ async fn restart_restores_state_and_rejoins_without_seeds() {
     assert!(b.damage().is_none());
     wait(&mut events, |e| matches!(e, Event::Changed(m) | Event::Up(m) if m.record.name() == "b").then_some(())).await;
     until("the restarted node sees all members", || async { alive(&b).await == 3 }).await;
-    let member = a.member("b").await.unwrap().unwrap();
-    assert!(member.incarnation > before && member.record.addresses() == b.advertised());
+    let is_current = || async {
+        let member = a.member("b").await.unwrap().unwrap();
+        member.incarnation > before && member.record.addresses() == b.advertised()
+    };
+    until("the other member has the new record too", is_current).await;
 }
 
 #[tokio::test]

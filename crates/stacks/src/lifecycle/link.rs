@@ -20,6 +20,9 @@ const RETURN_TIME: Duration = Duration::from_secs(5);
 /// another cluster. It covers one call over each transport.
 const RECALL_TIME: Duration = Duration::from_millis(750);
 
+/// Two periods of the `wan` profile. A longer period must not delay the start of a cluster any further.
+const MAX_LISTEN_TIME: Duration = Duration::from_secs(10);
+
 /// The longest time that the seeds' lookup is assumed to take on other nodes.
 const MAX_LOOKUP_TIME: Duration = Duration::from_secs(5);
 
@@ -86,7 +89,7 @@ fn has_witness(swim: &Swim, peer: PeerId) -> bool {
 
 /// Returns how long a new node listens. Members that have not missed a seed do not call it, but probe it within two periods.
 fn listen_time(swim: &Swim) -> Duration {
-    LISTEN_TIME.max(swim.probe_interval() * 2)
+    swim.probe_interval().saturating_mul(2).clamp(LISTEN_TIME, MAX_LISTEN_TIME)
 }
 
 /// Counts the nodes that are alive, up to `limit`. Members with the same address are successive processes of one node.

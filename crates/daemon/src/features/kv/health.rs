@@ -151,7 +151,7 @@ pub(super) async fn log_sync_state(node: Node) {
     let (mut logged, mut rounds) = (None, 0);
     while let Ok(status) = node.kv().sync_status().await {
         let reason = Some((status.state, status.awaiting)).filter(|_| !status.state.is_readable());
-        rounds = if reason.is_some() { rounds + 1 } else { 0 };
+        rounds = if reason.is_some() && !node.lifecycle().is_listening() { rounds + 1 } else { 0 };
         if reason != logged && (reason.is_none() || rounds > QUIET_START_CHECKS || matches!(status.state, SyncState::Degraded(_)))
         {
             logged = reason;

@@ -12,11 +12,13 @@ use bruit_api::problem::ProblemCode;
 use bruit_http::Problem;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::timeout_at;
+use tokio::time::{Instant, timeout_at};
 
 /// For this long after the start, a request for the cluster's data waits for the agent to find or form its cluster. It also waits
 /// for as long as the agent listens.
 const HOLD_TIME: Duration = Duration::from_secs(5);
+/// How long it waits afterwards for the seeds to agree.
+const AGREEMENT_TIME: Duration = Duration::from_secs(3);
 
 /// The routes that read the key-value store, whose replica is served during a partition. Nothing else outlasts a restart.
 const STORED_PATHS: [&str; 2] = ["/v1/kv", "/v1/state/namespaces"];
@@ -26,14 +28,22 @@ fn is_starting(status: Status) -> bool {
     status.phase == Phase::Searching && matches!(status.wait, Some(Wait::Listening | Wait::SeedsSearching | Wait::Confirmation))
 }
 
+async fn hold(agent: &Agent) {
+    let mut deadline = agent.started + HOLD_TIME;
+    if agent.node.lifecycle().is_listening() {
+        _ = agent.node.wait_for_lifecycle(|status| !status.is_listening()).await;
+        deadline = deadline.max(Instant::now() + AGREEMENT_TIME);
+    }
+    _ = timeout_at(deadline, agent.node.wait_for_lifecycle(|status| !is_starting(status))).await;
+}
+
 /// Delays a request for the cluster's data while the agent starts. Replaces "not found" by "not synced" while it has no contact
 /// with its cluster, and adds the cause and the remedy to the latter.
 pub(crate) async fn gate(State(agent): State<Arc<Agent>>, request: Request, next: Next) -> Response {
     if is_starting(agent.node.lifecycle()) {
         let mut prefixes = FEATURES.iter().flat_map(|feature| feature.cluster_paths);
         if prefixes.any(|prefix| crate::api::is_below(request.uri().path(), prefix)) {
-            _ = agent.node.wait_for_lifecycle(|status| !status.is_listening()).await;
-            _ = timeout_at(agent.started + HOLD_TIME, agent.node.wait_for_lifecycle(|status| !is_starting(status))).await;
+            hold(&agent).await;
         }
     }
     let before = agent.node.lifecycle();

@@ -11,7 +11,7 @@ use crate::metrics::Exposition;
 use crate::settings::Shape::Number;
 use crate::settings::value::number;
 use crate::settings::{Fault, Setting, Settings, Values, location};
-use bruit::lifecycle::Phase;
+use bruit::lifecycle::{Phase, Wait};
 use bruit::stacks::lifecycle::Unready;
 use bruit::{Membership, Stopped};
 use report::Report;
@@ -100,7 +100,8 @@ async fn log_waits(agent: Arc<Agent>) -> Result<(), Stopped> {
             if std::mem::take(&mut has_logged) {
                 info!(target: LOG, "the agent is in contact with its cluster");
             }
-        } else if timeout(QUIET_TIME, changed()).await.is_err()
+        } else if wait != Some(Wait::Listening)
+            && timeout(QUIET_TIME, changed()).await.is_err()
             && let Some(problem) = Report::read(&agent).await?.problem(&agent).await?
         {
             warn!(target: LOG, "{problem}");
