@@ -152,6 +152,7 @@ mod tests {
         assert_eq!(mismatches.get(at(1, 1)), None);
         mismatches.on_outbound(Time(3), at(1, 1), Some(Mismatch::HungUp));
         assert_eq!(mismatches.get(at(1, 1)), Some(Mismatch::HungUp));
+        mismatches.on_outbound(Time(4), at(1, 1), Some(Mismatch::HungUp));
         assert_eq!(take_reports(&mut mismatches), [at(1, 1)]);
     }
 }
