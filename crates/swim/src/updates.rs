@@ -143,7 +143,7 @@ impl Swim {
             return;
         }
         if supersedes((incarnation, Status::Dead), (held.incarnation, held.status)) {
-            if held.is_live() && self.checks_verdicts() {
+            if held.is_live() && self.checks_verdicts() && !mutant("dead overrides a higher incarnation") {
                 return self.on_verdict(cx, from, peer, incarnation, by);
             }
             self.mark_gone(cx, peer, incarnation, Status::Dead, from.peer);

@@ -29,7 +29,6 @@ use crate::types::error::{CallError, Stopped};
 use bruit_proto::{Context, PeerId};
 use bruit_stacks::Full;
 use bruit_stacks::aggregate::{self, Aggregate, Answer, Query, Refused, Sample, Schema, Totals};
-use bruit_stacks::lifecycle::Phase;
 use bruit_stacks::swim::Swim;
 use futures_core::Stream;
 use std::collections::BTreeMap;
@@ -240,7 +239,7 @@ impl<'a> Aggregates<'a> {
     /// The query is cancelled and its slot is freed.
     pub async fn query(&self, query: Query, wait: Duration) -> Result<Summary, CallError> {
         let mut wait = wait.min(aggregate::MAX_WAIT);
-        if self.listeners.is_some() && self.node.lifecycle().phase == Phase::Searching {
+        if self.listeners.is_some() && !self.node.lifecycle().has_found_cluster {
             wait = self.node.time_left_with_cluster(wait).await?;
         }
         let deadline = Instant::now() + wait;

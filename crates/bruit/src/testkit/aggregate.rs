@@ -7,7 +7,6 @@ use crate::types::error::CallError;
 use bruit_proto::{Context, Time};
 use bruit_stacks::Full;
 use bruit_stacks::aggregate::{Aggregate, Config, Event, MAX_WAIT, Query, Refused};
-use bruit_stacks::lifecycle::Phase;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -62,7 +61,7 @@ impl SimAggregates<'_> {
     /// # Errors
     /// Fails like [`Aggregates::query`](crate::Aggregates::query).
     pub fn query(&mut self, query: Query, wait: Duration) -> Result<Summary, CallError> {
-        if self.0.lifecycle()?.phase == Phase::Searching {
+        if !self.0.lifecycle()?.has_found_cluster {
             self.0.wait_for_cluster(wait.min(MAX_WAIT))?;
         }
         let deadline = self.0.command(|_, cx| cx.now)? + wait.min(MAX_WAIT);

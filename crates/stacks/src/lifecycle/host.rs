@@ -53,7 +53,13 @@ impl Host<Full> for LifecycleHost {
         let link = &full.lifecycle().link;
         let phase = self.departing.phase().unwrap_or(link.phase);
         let leave_unconfirmed = phase == Phase::Left && full.swim().is_leave_unconfirmed();
-        let status = Status { phase, wait: link.wait, handover_failed: self.departing.handover_failed, leave_unconfirmed };
+        let status = Status {
+            phase,
+            wait: link.wait,
+            has_found_cluster: link.has_found_cluster(),
+            handover_failed: self.departing.handover_failed,
+            leave_unconfirmed,
+        };
         if std::mem::replace(&mut full.lifecycle_mut().status, status) != status {
             full.drain(cx);
             if let Some(listener) = &mut self.listener {

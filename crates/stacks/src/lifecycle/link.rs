@@ -135,6 +135,10 @@ impl Link {
         self.past != Past::New
     }
 
+    pub(super) fn has_found_cluster(&self) -> bool {
+        self.past == Past::Member
+    }
+
     /// Returns whether a returning node lacks members that it has stored.
     pub(super) fn misses_stored_members(&self) -> bool {
         self.past == Past::Returning && !self.lost.is_empty()

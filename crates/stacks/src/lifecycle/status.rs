@@ -96,6 +96,8 @@ pub struct Status {
     pub phase: Phase,
     /// What keeps the node from being a member of its cluster. `None` if it is one, or was one when it began to leave.
     pub wait: Option<Wait>,
+    /// Whether this process has found its cluster. A node that is cut off right after a restart has not.
+    pub has_found_cluster: bool,
     /// Whether no other replica confirmed the node's data in its last attempt to leave.
     pub handover_failed: bool,
     /// Whether the node has left without an acknowledgement from any member. They may then list it as dead instead.
@@ -112,6 +114,12 @@ impl Status {
 impl Default for Status {
     /// Returns the status of a node that has not started yet.
     fn default() -> Status {
-        Status { phase: Phase::Searching, wait: Some(Wait::Listening), handover_failed: false, leave_unconfirmed: false }
+        Status {
+            phase: Phase::Searching,
+            wait: Some(Wait::Listening),
+            has_found_cluster: false,
+            handover_failed: false,
+            leave_unconfirmed: false,
+        }
     }
 }

@@ -173,6 +173,7 @@ fn restart_alone(seed: &str) {
     for path in ["/v1/members/d", "/v1/state/keys/zone?node=b"] {
         assert_eq!(crate::http::get(&cluster.machine, path).0, 503, "{path}");
     }
+    assert!(!cluster.run("a", "agg get load1").status.success(), "the agent does not answer for all members");
     assert_eq!(crate::http::get(&cluster.machine, "/v1/state/namespaces/bucket/absent").0, 404, "the replica is complete");
     follow(&cluster, "a", &advice(&health, "connected"));
     watches.until_serving("a");
