@@ -92,8 +92,7 @@ impl Truth<'_> {
 
     /// Excuses a node whose answer about the cluster lacks `member`, which is in service.
     pub(super) fn excuse_omission(&self, node: u32, member: u32, now: Duration) -> Option<Excuse> {
-        let is_introduced = self.is_faulty(node) || self.is_faulty(member) || self.healthy_side(node).contains(&member);
-        if let Some(since) = self.contact_since(node, member).filter(|_| is_introduced) {
+        if let Some(since) = self.contact_since(node, member) {
             if self.removed.contains(&member) && self.has_new_contact(node, now, |other| self.is_in_service(other)) {
                 return Some(Excuse::Override);
             }
