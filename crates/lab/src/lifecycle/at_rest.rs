@@ -17,8 +17,7 @@ impl Truth<'_> {
         let has_database = (!self.process(node).is_blank() || self.is_in_service(node)) && !must_yield;
         let has_company = members.iter().any(|member| self.healthy_side(node).contains(member));
         let has_lost_only_peer = self.scenario.hosts() == 2 && self.process(node).is_blank();
-        let is_last = members.is_empty() && !self.host(node).may_have_missed_leave;
-        has_database && (has_company || is_last || has_lost_only_peer)
+        has_database && (has_company || members.is_empty() || has_lost_only_peer)
     }
 
     /// Returns whether a node has everything that it needs to become ready without the operator.

@@ -92,20 +92,15 @@ impl Truth<'_> {
 
     /// Excuses a node whose answer about the cluster lacks `member`, which is in service.
     pub(super) fn excuse_omission(&self, node: u32, member: u32, now: Duration) -> Option<Excuse> {
+        let pair = [self.process(node), self.process(member)];
         if let Some(since) = self.contact_since(node, member) {
             if self.removed.contains(&member) && self.has_new_contact(node, now, |other| self.is_in_service(other)) {
                 return Some(Excuse::Override);
             }
-            let served_apart = |other: u32| {
-                let pair = [self.process(other), self.process(member)];
-                pair.iter().all(|process| process.ready_since.is_some_and(|ready| ready <= since))
-                    || pair.iter().any(|process| process.has_second_database && process.started < since)
-            };
-            // A node that joins before the sides have noticed each other gets the view of one of them.
-            let is_joiner = self.process(node).ready_since.is_none_or(|ready| ready > since);
-            let is_other_side = |other: u32| other != member && self.contact_since(other, member) == Some(since);
-            let has_joined_side = is_joiner && self.contacts(node).any(|other| is_other_side(other) && served_apart(other));
-            return ((served_apart(node) || has_joined_side) && now < since + REUNION_TIME).then_some(Excuse::Reunion);
+            let is_ready_before = pair.iter().all(|process| process.ready_since.is_some_and(|ready| ready <= since));
+            let served_apart =
+                is_ready_before || pair.iter().any(|process| process.has_second_database && process.started < since);
+            return (served_apart && now < since + REUNION_TIME).then_some(Excuse::Reunion);
         }
         let host = self.host(node);
         let was_only_peer = host.members.len() == 1 && self.process(node).is_blank();

@@ -143,7 +143,6 @@ impl Run<'_> {
         if self.hosts.world.command(node, |full, cx| full.force_leave(cx, &name(member), false)).is_ok() {
             self.truth.remove_member(node, member);
             self.truth.removed.insert(member);
-            self.truth.host_mut(node).has_removed.insert(member);
             self.record_change(|| format!("the operator removes n{member} on n{node}"));
         }
     }

@@ -44,11 +44,6 @@ pub(super) struct Host {
     pub(super) process: Option<Process>,
     /// The nodes that it has shared a cluster with, except those whose leave or removal could reach it.
     pub(super) members: BTreeSet<u32>,
-    /// Whether a member left after this node had announced its own leave, or while it was leaving and UDP was blocked between them.
-    /// Nobody addresses a node that has left, and a leave is announced in datagrams.
-    pub(super) may_have_missed_leave: bool,
-    /// The nodes that the operator has removed on it, and that have not been its members since.
-    pub(super) has_removed: BTreeSet<u32>,
     /// The writes that its replica has had.
     pub(super) writes: BTreeSet<Write>,
     /// Whether its last process left after other replicas had taken over its writes.
@@ -167,10 +162,8 @@ impl<'a> Truth<'a> {
     /// is returning.
     fn calls(&self, node: u32, other: u32) -> bool {
         let lacks_udp = self.fault.is_some_and(|fault| fault.block == Block::Udp && [node, other].contains(&fault.node));
-        // A returning node learns of a removal from the node on which it was made.
-        let is_removed = self.running().any(|remover| self.host(remover).has_removed.contains(&other));
-        let is_member = self.host(node).members.contains(&other) && !is_removed;
-        self.process(node).resolved_seeds.contains(&other) || (is_member && !(lacks_udp && self.is_in_service(node)))
+        self.process(node).resolved_seeds.contains(&other)
+            || (self.host(node).members.contains(&other) && !(lacks_udp && self.is_in_service(node)))
     }
 
     /// Returns `node` and the running nodes that a chain of links leads to, in either direction.
@@ -222,7 +215,6 @@ impl<'a> Truth<'a> {
         for other in 0..self.scenario.hosts() {
             if self.is_in_service(node) && self.is_in_service(other) && self.contact_since(node, other).is_some() {
                 self.host_mut(node).members.insert(other);
-                self.host_mut(node).has_removed.remove(&other);
             }
         }
     }
@@ -230,12 +222,7 @@ impl<'a> Truth<'a> {
     /// Records that `member` has left or was removed, as `source` announces to its contacts.
     pub(super) fn remove_member(&mut self, source: u32, member: u32) {
         for node in self.side(source).collect::<Vec<_>>() {
-            let lacks_udp = self.fault.is_some_and(|fault| fault.block == Block::Udp && [node, source].contains(&fault.node));
-            let process = self.process(node);
-            let was_first = process.announced_at.is_some_and(|at| Some(at) <= self.process(source).announced_at);
-            let may_miss = was_first || (lacks_udp && process.leaving_since.is_some());
-            let host = self.host_mut(node);
-            host.may_have_missed_leave |= host.members.remove(&member) && may_miss;
+            self.host_mut(node).members.remove(&member);
         }
     }
 }
