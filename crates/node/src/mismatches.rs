@@ -30,8 +30,6 @@ struct Sighting {
     unreported: bool,
     /// Whether the mismatch also occurred on the latest connection.
     is_current: bool,
-    /// Whether it may be reported.
-    is_certain: bool,
 }
 
 impl Mismatches {
@@ -43,14 +41,9 @@ impl Mismatches {
 
     /// Records the result of an outbound connection: a mismatch, or `None` if there was none.
     pub(crate) fn on_outbound(&mut self, now: Time, to: SocketAddr, mismatch: Option<Mismatch>) {
-        let is_repeated = self.get(to) == mismatch;
         self.outbound.iter_mut().filter(|seen| seen.address == to).for_each(|seen| seen.is_current = false);
-        let Some(mismatch) = mismatch else { return };
-        let same = |seen: &Sighting| seen.address == to && seen.mismatch == mismatch;
-        record(&mut self.outbound, same, now, to, mismatch);
-        if let Some(seen) = self.outbound.iter_mut().find(|seen| same(seen)) {
-            // A process that exits also hangs up, but only once.
-            seen.is_certain = is_repeated || mismatch != Mismatch::HungUp;
+        if let Some(mismatch) = mismatch {
+            record(&mut self.outbound, |seen| seen.address == to && seen.mismatch == mismatch, now, to, mismatch);
         }
     }
 
@@ -61,7 +54,7 @@ impl Mismatches {
 
     /// Takes the next unreported mismatch.
     pub(crate) fn next(&mut self) -> Option<(SocketAddr, Mismatch)> {
-        let next = self.inbound.iter_mut().chain(&mut self.outbound).find(|seen| seen.unreported && seen.is_certain)?;
+        let next = self.inbound.iter_mut().chain(&mut self.outbound).find(|seen| seen.unreported)?;
         next.unreported = false;
         Some((next.address, next.mismatch))
     }
@@ -71,14 +64,7 @@ impl Mismatches {
 /// entries, new ones are ignored.
 fn record(list: &mut Vec<Sighting>, same: impl Fn(&Sighting) -> bool, now: Time, address: SocketAddr, mismatch: Mismatch) {
     // Connecting to the local node's own address is not an error. It can be queried but is not reported.
-    let new = Sighting {
-        address,
-        mismatch,
-        reported_at: now,
-        unreported: mismatch != Mismatch::Itself,
-        is_current: true,
-        is_certain: true,
-    };
+    let new = Sighting { address, mismatch, reported_at: now, unreported: mismatch != Mismatch::Itself, is_current: true };
     match list.iter_mut().find(|seen| same(seen)) {
         Some(seen) if now.since(seen.reported_at) < REPORT_INTERVAL => seen.is_current = true,
         Some(seen) => *seen = new,
@@ -117,18 +103,6 @@ mod tests {
     }
 
     #[test]
-    fn hang_up_is_reported_only_if_the_next_connection_has_one_too() {
-        let mut mismatches = Mismatches::default();
-        let outcomes = [Some(Mismatch::HungUp), None, Some(Mismatch::HungUp), Some(Mismatch::HungUp)];
-        let reports = outcomes.map(|mismatch| {
-            mismatches.on_outbound(Time(1), at(1, 7), mismatch);
-            assert_eq!(mismatches.get(at(1, 7)), mismatch);
-            take_reports(&mut mismatches).len()
-        });
-        assert_eq!(reports, [0, 0, 0, 1]);
-    }
-
-    #[test]
     fn reports_from_many_hosts_are_bounded() {
         let mut mismatches = Mismatches::default();
         for i in 0..60_000_u64 {
@@ -152,7 +126,6 @@ mod tests {
         assert_eq!(mismatches.get(at(1, 1)), None);
         mismatches.on_outbound(Time(3), at(1, 1), Some(Mismatch::HungUp));
         assert_eq!(mismatches.get(at(1, 1)), Some(Mismatch::HungUp));
-        mismatches.on_outbound(Time(4), at(1, 1), Some(Mismatch::HungUp));
         assert_eq!(take_reports(&mut mismatches), [at(1, 1)]);
     }
 }

@@ -64,6 +64,10 @@ where
     /// Records the mismatch of a closed stream, or clears an earlier one for its address.
     fn note_mismatch(&mut self, stream: &Stream) {
         let (Some(address), now) = (stream.address, self.effects.now) else { return };
+        // Requests to an address are calls to a seed that may be exiting, which also hangs up. A join reveals a real mismatch.
+        if stream.is_request() && stream.mismatch == Some(Mismatch::HungUp) {
+            return;
+        }
         // Ignore a hang-up on a plaintext stream if the peer has since been found to encrypt: the next stream is encrypted.
         let is_resolved = |mismatch| {
             mismatch == Mismatch::HungUp

@@ -212,6 +212,11 @@ impl Stream {
         waits && self.channel.has_sent_hello() && self.channel.buffered() == 0
     }
 
+    /// Returns whether the stream carries one short request, and so has a fixed deadline.
+    pub(crate) fn is_request(&self) -> bool {
+        self.idle_timeout.is_none()
+    }
+
     /// Ends the stream after a connection failure. A reset before any reply is recorded as a hang-up.
     pub(crate) fn on_failure(&mut self, why: CloseReason) {
         if self.ended.is_none() && why == CloseReason::Reset && self.is_unanswered() {

@@ -34,7 +34,7 @@ fn reports(w: &mut World, i: usize) -> Vec<(SocketAddr, Mismatch)> {
     std::iter::from_fn(|| w.node(i).next_mismatch()).collect()
 }
 
-/// Connects node 1 to node 2 by address twice, and returns the mismatches that each reports.
+/// Connects node 1 to node 2 by address, and returns the mismatches that each reports.
 fn connect(one: Settings, two: Settings) -> [Vec<Mismatch>; 2] {
     connect_with_delay(one, two, Duration::ZERO)
 }
@@ -54,9 +54,6 @@ fn connect_with_delay(one: Settings, two: Settings, extra_delay: Duration) -> [V
         due.map(|((at, i), due)| ((if matches!(due.1, Due::Packet { .. }) { at + extra_delay } else { at }, i), due)).collect();
     w.run(Duration::from_millis(500));
     assert_eq!(w.node(1).streams(), 0, "the stream ends before its deadline");
-    // A single hang-up is not reported.
-    w.turn(1, |p, cx| p.fetch(cx, contact, 1, Class::Bulk));
-    w.run(Duration::from_millis(500));
     let [outbound, inbound] = [reports(&mut w, 1), reports(&mut w, 2)];
     assert_eq!(w.node(1).mismatch(contact), outbound.first().map(|x| x.1));
     assert!(outbound.iter().all(|x| x.0 == at(2)) && inbound.iter().all(|x| x.0 == at(1)));
@@ -77,6 +74,23 @@ fn both_sides_report_a_mismatch() {
     ] {
         let reports = connect(node(1, one.0, one.1), node(2, two.0, two.1));
         assert_eq!(reports, [vec![Mismatch::HungUp], vec![inbound]], "{one:?} {two:?}");
+    }
+}
+
+/// A seed that exits while it is called hangs up as one with another label does.
+#[test]
+fn hang_up_on_a_short_request_is_not_reported() {
+    let mut w = World::new(0);
+    for (i, label) in [(1, "a"), (2, "b")] {
+        w.nodes.insert(i, Node::new(node(i, label, None), TestProtocol::default(), Box::new(NoPeers)));
+        let now = w.clock();
+        w.node(i).start(now);
+    }
+    let contact = w.node(1).contact(at(2));
+    for (class, expected) in [(Class::Ask, vec![]), (Class::Bulk, vec![(at(2), Mismatch::HungUp)])] {
+        w.turn(1, |p, cx| p.fetch(cx, contact, 1, class));
+        w.run(Duration::from_millis(500));
+        assert_eq!(reports(&mut w, 1), expected);
     }
 }
 
