@@ -1,6 +1,7 @@
 use crate::member::Status;
-use crate::{Event, Message, Refused, Swim, Timer, Update, pick_live, suspicion_timeout};
-use bruit_proto::{Context, Duration, Origin, PeerId, StreamId, Time};
+use crate::sync::HEDGE_DELAY;
+use crate::{Event, Member, Message, Refused, Swim, Timer, Update, pick_live, suspicion_timeout};
+use bruit_proto::{Class, Context, Duration, Origin, PeerId, StreamEvent, StreamId, Time};
 
 /// The state of a graceful leave.
 pub(crate) struct Leave {
@@ -11,6 +12,10 @@ pub(crate) struct Leave {
     unacked: Vec<PeerId>,
     /// The number of acks. One member may contribute several, so that a recent crash does not stall a leave in a small cluster.
     acks: u32,
+    /// Whether the members that ignored the first pings have been told over TCP.
+    has_used_tcp: bool,
+    /// The members that are being told over TCP and have not acknowledged, each with its stream.
+    streams: Vec<(PeerId, StreamId)>,
     finished: bool,
     /// Whether to publish a `Left` update. `false` after losing a name conflict, because the other process keeps the name.
     announce_leave: bool,
@@ -38,7 +43,46 @@ impl Swim {
         let (peer, clock) = (self.id(), self.active.clock.tick());
         self.members.update(peer, |m| m.intent = clock);
         self.cancel_broadcast(peer);
+        self.tell_fellow_leavers(cx);
         self.send_leave(cx);
+    }
+
+    /// Tells the members whose own leave may still be in progress, if few others remain. When a whole cluster stops at once, a
+    /// member that has missed this leave would wait for the node after a restart.
+    fn tell_fellow_leavers(&mut self, cx: &mut Context<'_, Self>) {
+        let has_just_left = |member: &&Member| {
+            let is_recent = cx.now.since(member.since) < self.config.leave_within;
+            member.status == Status::Left && is_recent && !member.pruned && !member.is_removed_here && member.id() != self.id()
+        };
+        let count = REQUIRED_ACKS.saturating_sub(self.members.live_count()) as usize;
+        let peers: Vec<PeerId> = self.members.tombstones().filter(has_just_left).map(Member::id).take(count).collect();
+        for peer in peers {
+            self.send_leave_over_both(cx, peer);
+        }
+    }
+
+    /// Sends the leave over TCP as well as UDP, either of which may be blocked. The leave does not end before the stream does.
+    fn send_leave_over_both(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
+        let Some(update) = self.leave_update().filter(|_| self.native() && !self.is_partial()) else { return };
+        let timeout = self.paced(HEDGE_DELAY);
+        let Some(leave) = &mut self.active.leave else { return };
+        let ping = Message::Ping { seq: leave.seq, digest: self.members.digest() };
+        let stream = cx.open(peer, Class::Ask, timeout);
+        cx.label(stream, "leave");
+        _ = cx.write(stream, Message::Update(update));
+        _ = cx.write(stream, ping.clone());
+        cx.close(stream);
+        cx.send(peer, ping);
+        leave.streams.push((peer, stream));
+    }
+
+    /// Stops waiting for a member once its stream has ended: it has heard of the leave, or cannot be reached.
+    pub(crate) fn leave_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, event: StreamEvent) {
+        let Some(leave) = self.active.get_mut().and_then(|active| active.leave.as_mut()) else { return };
+        if let Some(index) = leave.streams.iter().position(|(_, other)| *other == stream && event != StreamEvent::Opened) {
+            leave.streams.remove(index);
+            self.finish_leave_if_acknowledged(cx);
+        }
     }
 
     /// Returns whether the node has announced its leave, and no member has acknowledged that although some have not left.
@@ -57,8 +101,16 @@ impl Swim {
         // Under partial membership the overlay protocol notifies the neighbours. Wait only for its last packets to be sent.
         let timeout = if self.is_partial() { RETRY_INTERVAL } else { self.config.leave_within };
         let seq = self.next_seq();
-        self.active.leave =
-            Some(Leave { deadline: cx.now + timeout, seq, unacked: vec![], acks: 0, finished: false, announce_leave });
+        self.active.leave = Some(Leave {
+            deadline: cx.now + timeout,
+            seq,
+            unacked: Vec::new(),
+            acks: 0,
+            has_used_tcp: false,
+            streams: Vec::new(),
+            finished: false,
+            announce_leave,
+        });
         self.restart_probing(cx);
         for timer in [Timer::Probe, Timer::Suspicion, Timer::Join, Timer::Settle] {
             cx.cancel(timer);
@@ -67,17 +119,22 @@ impl Swim {
     }
 
     pub(crate) fn send_leave(&mut self, cx: &mut Context<'_, Self>) {
-        let required = if self.is_partial() { REQUIRED_ACKS } else { REQUIRED_ACKS.min(self.members.live_count()) };
+        self.finish_leave_if_acknowledged(cx);
         let Some(leave) = self.active.get_mut().and_then(|active| active.leave.as_mut()) else { return };
-        if leave.finished || leave.acks >= required || cx.now >= leave.deadline {
+        if leave.finished || cx.now >= leave.deadline {
             return self.finish_leave(cx);
         }
+        let is_first_retry = !leave.unacked.is_empty() && !std::mem::replace(&mut leave.has_used_tcp, true);
+        let silent = if is_first_retry { leave.unacked.clone() } else { Vec::new() };
         let allow_repeats = leave.unacked.len() >= (self.members.live_count() as usize).min(MAX_UNACKED);
         for peer in pick_live(&self.members, cx.rng, REQUIRED_ACKS, |peer| !allow_repeats && leave.unacked.contains(&peer)) {
             cx.send(peer, Message::Ping { seq: leave.seq, digest: self.members.digest() });
             if !leave.unacked.contains(&peer) {
                 leave.unacked.push(peer);
             }
+        }
+        for peer in silent {
+            self.send_leave_over_both(cx, peer);
         }
         cx.set(Timer::Leave, RETRY_INTERVAL);
     }
@@ -100,13 +157,21 @@ impl Swim {
     /// Counts an ack towards the leave, if it answers one of the leave's pings.
     pub(crate) fn on_leave_ack(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, seq: u32) {
         let Some(leave) = self.active.get_mut().and_then(|active| active.leave.as_mut()) else { return };
-        let before = leave.unacked.len();
-        leave.unacked.retain(|t| (*t, leave.seq) != (peer, seq));
-        if leave.unacked.len() < before {
+        if seq != leave.seq {
+            return;
+        }
+        leave.streams.retain(|(other, _)| *other != peer);
+        if let Some(index) = leave.unacked.iter().position(|other| *other == peer) {
+            leave.unacked.remove(index);
             leave.acks += 1;
-            if leave.acks >= REQUIRED_ACKS.min(self.members.live_count()) {
-                self.finish_leave(cx);
-            }
+        }
+        self.finish_leave_if_acknowledged(cx);
+    }
+
+    fn finish_leave_if_acknowledged(&mut self, cx: &mut Context<'_, Self>) {
+        let required = if self.is_partial() { REQUIRED_ACKS } else { REQUIRED_ACKS.min(self.members.live_count()) };
+        if self.active.leave.as_ref().is_some_and(|leave| leave.acks >= required && leave.streams.is_empty()) {
+            self.finish_leave(cx);
         }
     }
 
@@ -150,7 +215,8 @@ impl Swim {
     }
 
     /// Marks another member as left on its behalf. With `prune`, also removes it from the member list. A member that is still
-    /// alive refutes this.
+    /// alive refutes this. Unless it is pruned, this node keeps pinging it like a dead one, so that the sides of a partition meet
+    /// again even if each has removed the other.
     ///
     /// # Errors
     /// [`Refused::Unknown`] if no other member has this name; [`Refused::Leaving`] if the local node has begun to leave.
@@ -163,7 +229,9 @@ impl Swim {
         let incarnation = known.ok_or_else(|| Refused::Unknown(name.into()))?.incarnation;
         self.promote_restored(peer);
         let clock = self.active.clock.tick();
+        let has_left_itself = self.members.get(peer).is_some_and(|m| m.status == Status::Left && !m.is_removed_here);
         self.mark_left(cx, None, peer, incarnation, (clock, prune));
+        self.members.update(peer, |m| m.is_removed_here = !has_left_itself);
         self.note_recent_change(peer);
         self.broadcast(cx, Update::Left { peer, incarnation, clock, prune }, None);
         Ok(())

@@ -440,6 +440,7 @@ impl Protocol for Swim {
         self.port_stream(cx, stream, event);
         self.join_stream(cx, stream, event);
         self.sync_stream(cx, stream, event);
+        self.leave_stream(cx, stream, event);
         if event != StreamEvent::Opened && self.active.admission.has_stream(stream) {
             self.active.admission.remove_stream(stream);
         }

@@ -158,9 +158,9 @@ impl Swim {
         }
     }
 
-    /// Pings one random dead member, so that the two sides of a healed partition reconnect.
+    /// Pings one random member that is dead or was removed on this node, so that the two sides of a healed partition reconnect.
     fn ping_dead_member(&mut self, cx: &mut Context<'_, Self>) {
-        let dead = || self.members.tombstones().filter(|m| m.status == Status::Dead && !m.pruned).chain(self.restored());
+        let dead = || self.members.tombstones().filter(|m| m.is_missing()).chain(self.restored());
         let count = dead().count();
         if count == 0 {
             return;

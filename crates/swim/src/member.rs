@@ -42,6 +42,8 @@ pub struct Member {
     pub intent: u64,
     /// Whether an operator pruned the member. It then remains only as a tombstone, and is neither listed nor contacted.
     pub(crate) pruned: bool,
+    /// Whether a member that is listed as left was removed by a force-leave on the local node.
+    pub(crate) is_removed_here: bool,
     restored: bool,
     /// The wire revision that the member has announced.
     pub(crate) revision: u8,
@@ -59,7 +61,6 @@ const NO_RTT: u32 = u32::MAX;
 impl Member {
     pub(crate) fn new(record: Arc<Record>, incarnation: u64, status: Status, now: Time) -> Member {
         let id = record.id();
-        let (pruned, restored, revision, live_index) = (false, false, 1, u32::MAX);
         Member {
             record,
             incarnation,
@@ -67,11 +68,12 @@ impl Member {
             since: now,
             heard: now,
             intent: 0,
-            pruned,
-            restored,
-            revision,
+            pruned: false,
+            is_removed_here: false,
+            restored: false,
+            revision: 1,
             id,
-            live_index,
+            live_index: u32::MAX,
             rtt_micros: NO_RTT,
             rtt_measured: now,
         }
@@ -97,6 +99,11 @@ impl Member {
     /// Returns whether the member is alive or suspect.
     pub fn is_live(&self) -> bool {
         self.status.is_live()
+    }
+
+    /// Returns whether the member is absent without having left of its own accord, so that it may only be unreachable.
+    pub(crate) fn is_missing(&self) -> bool {
+        !self.pruned && (self.status == Status::Dead || (self.status == Status::Left && self.is_removed_here))
     }
 
     /// Returns the round-trip time of the last direct ping that the member acknowledged, and when the ack arrived.

@@ -54,6 +54,10 @@ impl Swim {
             return cx.reject(from, "incarnation far ahead");
         }
         if !supersedes((incarnation, Status::Alive), (held.incarnation, held.status)) {
+            if !held.is_live() && held.record.session() != record.session() && from.path.stream().is_none() {
+                // Another process has the name, and may never contact this node. It refutes the tombstone of the earlier one.
+                return self.send_tombstone(cx, peer);
+            }
             if incarnation == held.incarnation {
                 if record.digest() != held.record.digest() {
                     self.report_conflicting_record(cx, from, incarnation, record);
@@ -112,6 +116,12 @@ impl Swim {
             cx.reply(from.path, Message::Update(held.alive()));
         } else {
             cx.send(peer, Message::Update(theirs));
+        }
+    }
+
+    fn send_tombstone(&self, cx: &mut Context<'_, Self>, peer: PeerId) {
+        if let Some(held) = self.members.get(peer).filter(|held| !held.pruned && self.native()) {
+            cx.send(peer, Message::Update(self.tombstone(held)));
         }
     }
 
@@ -183,6 +193,7 @@ impl Swim {
         self.mark_gone(cx, peer, incarnation, Status::Left, from);
         self.members.update(peer, |m| {
             m.intent = clock;
+            m.is_removed_here = false;
             m.pruned |= prune;
         });
         if prune {

@@ -6,6 +6,7 @@ mod conformance;
 mod healing;
 mod isolation;
 mod join;
+mod leave;
 mod papers;
 mod persistence;
 mod pings;
