@@ -16,6 +16,7 @@
 //! | module | purpose |
 //! |---|---|
 //! | `link`, `marker` | the transitions between `Searching`, `Member` and `CutOff`, and what a restart needs of them |
+//! | `listening` | how long a node waits to be called |
 //! | `probes`, `message` | asking other nodes where they stand, and answering them |
 //! | `seeds` | which seeds have been reached |
 //! | `departure` | the steps of a graceful leave |
@@ -25,6 +26,7 @@
 mod departure;
 mod host;
 mod link;
+mod listening;
 mod marker;
 mod message;
 mod probes;
@@ -52,6 +54,8 @@ use std::net::SocketAddr;
 pub const LISTEN_TIME: Duration = Duration::from_secs(2);
 /// The interval at which a seed that is not a live member is called.
 const CALL_INTERVAL: Duration = Duration::from_millis(500);
+/// A disk that takes longer than this, or fails, delays neither the start of a node nor its leave.
+const STORE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The interval between lookups of the seeds while one is missing, in a cluster of up to [`LOOKUP_GROUP`] nodes.
 const MIN_LOOKUP_INTERVAL: Duration = Duration::from_secs(2);
 /// The interval between lookups of the seeds while all are live members.
@@ -168,6 +172,7 @@ impl Lifecycle {
         self.link.phase == Phase::Searching
     }
 
+    #[cfg(feature = "state")]
     pub(crate) fn has_lost(&self, peer: PeerId) -> bool {
         self.link.lost.contains(&peer)
     }
@@ -224,13 +229,15 @@ impl Protocol for Lifecycle {
     }
 
     fn on_stray_packet(&mut self, cx: &mut Context<'_, Self>) {
-        self.link.on_stray_packet(cx.now);
+        if !self.link.knows_cluster() {
+            self.link.listening.on_stray_packet(cx.now);
+        }
     }
 
     fn on_pause(&mut self, cx: &mut Context<'_, Self>, _: Duration) {
         // A node that was paused has not listened.
         if self.is_searching() {
-            self.link.listen_until = self.link.listen_until.max(cx.now + CALL_INTERVAL);
+            self.link.listening.extend(cx.now + CALL_INTERVAL);
         }
     }
 }

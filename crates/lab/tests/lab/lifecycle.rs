@@ -150,6 +150,15 @@ fn scenarios_that_need_more_than_two_factors_pass() {
         "seeds=none,n0=kill:none:1,n1=runs,cut=n0,joiner,expect",
         // A member without UDP finds a rebuilt seed that a joiner has reached first.
         "seeds=none,n0=power:none:1,n1=runs,udp=n1,joiner,remedy",
+        // A joiner waits for the members of a rebuilt seed when the network returns.
+        "seeds=first,n0=kill:wiped:1,n1=runs,cut=n0,joiner",
+        // Nodes that leave together hear of each other's leave, over either transport.
+        "seeds=all,n0=leave:kept:1,n1=leave:none:2,joiner,remedy",
+        "seeds=first,n0=leave:kept:1,n1=leave:wiped:2,udp=n1,joiner,expect,remedy",
+        // A rebuilt node is found although the operator has removed its earlier process.
+        "seeds=none,n0=power:old:3,n1=power:wiped:1,n2=runs,udp=n1,remedy",
+        "seeds=none,n0=kill:kept:3,n1=runs,n2=power:wiped:2,cut=n2,joiner,remedy",
+        "seeds=first,n0=leave:kept:3,n1=power:old:1,n2=kill:none:2,tcp=n0,remedy",
     ];
     for seed in 1..=5 {
         assert_pass(&scenarios.map(|text| text.parse().unwrap()), seed);

@@ -2,7 +2,7 @@
 //!
 //! Once started, a leave runs to its end without its caller.
 
-use super::Phase;
+use super::{Phase, STORE_TIMEOUT};
 use crate::Full;
 use crate::core::CoreWiring;
 use bruit_history::{self as history, EntryId, Operation};
@@ -17,8 +17,6 @@ pub const DEFAULT_HANDOVER_TIMEOUT: Duration = Duration::from_secs(8);
 const RECORD_TIMEOUT: Duration = Duration::from_secs(2);
 /// The upper bound on waiting for a leave to be acknowledged, regardless of the configuration of membership.
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a node that has left waits for its disk.
-const STORE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The interval between attempts to append. The history refuses entries while a new node is fetching it, which takes up to five
 /// seconds, and while the disk is behind.
 const APPEND_INTERVAL: Duration = Duration::from_millis(100);

@@ -13,18 +13,18 @@ struct LifecycleHost {
     departing: Departing,
     listener: Option<Listener>,
     has_started: bool,
-    has_met_peer: bool,
 }
 
 impl Host<Full> for LifecycleHost {
     fn on_event(&mut self, full: &mut Full, cx: &mut Context<'_, Full>, event: &FullEvent) {
         match event {
             FullEvent::Core(Event::Member { peer, change }) => {
+                let is_first_peer = *change == Change::Up && !full.lifecycle().link.has_met_peer;
                 full.in_lifecycle(cx, |lifecycle, cx, swim| {
                     lifecycle.link.on_member(swim, *peer, *change, cx.now);
                     lifecycle.seeds.on_member(swim, *peer);
                 });
-                if *change == Change::Up && !std::mem::replace(&mut self.has_met_peer, true) {
+                if is_first_peer {
                     self.departing.on_first_peer(cx.now);
                     full.lifecycle_mut().probes.on_first_peer(cx.now);
                 }

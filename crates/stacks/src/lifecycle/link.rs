@@ -6,25 +6,16 @@
 //! | is new | nobody has called, its seeds are live and agree, and enough nodes have met |
 //! | has belonged to a cluster | a node that it knew has the same member list, or no member is missing |
 
+use super::listening::Listening;
 use super::marker::Marker;
 use super::message::{FULL_CLEARANCE, Standing};
-use super::{CALL_INTERVAL, Cx, LISTEN_TIME, Lifecycle, MIN_LOOKUP_INTERVAL, Phase, Request, Seed, Wait};
+use super::{CALL_INTERVAL, Cx, LISTEN_TIME, Lifecycle, Phase, Request, Seed, Wait};
 use bruit_proto::{Change, Duration, PeerId, Peers, Restored, Time, mutant};
 use bruit_swim::{self as swim, Member, Swim};
 use std::collections::BTreeSet;
 
 /// How long a running node waits for the other lost members after one has returned. Dead members are pinged every two periods.
 const RETURN_TIME: Duration = Duration::from_secs(5);
-
-/// How long a returning node calls the stored members that the confirming member does not list, since that one may have started
-/// another cluster. It covers one call over each transport.
-const RECALL_TIME: Duration = Duration::from_millis(750);
-
-/// Two periods of the `wan` profile. A longer period must not delay the start of a cluster any further.
-const MAX_LISTEN_TIME: Duration = Duration::from_secs(10);
-
-/// The longest time that the seeds' lookup is assumed to take on other nodes.
-const MAX_LOOKUP_TIME: Duration = Duration::from_secs(5);
 
 /// What a node has known of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,17 +50,8 @@ pub(super) struct Link {
     /// The members that were lost and are live again.
     returned: BTreeSet<PeerId>,
     witness: Option<Witness>,
-    started: Time,
-    /// Until then the node gives others time to reach it, and decides nothing on its own.
-    pub(super) listen_until: Time,
-    /// Until then a cluster is known to be running, whose confirmation the node waits for.
-    called_until: Time,
-    /// The last unknown node that has pinged this one, and until when it is awaited.
-    stranger: Option<(Option<PeerId>, Time)>,
-    /// How long this node listens if it is new: zero if no other node can know its address.
-    listen_time: Duration,
-    has_had_stray_packet: bool,
-    has_met_peer: bool,
+    pub(super) listening: Listening,
+    pub(super) has_met_peer: bool,
     /// Whether the node was alone and joining at the end of the last turn.
     was_joining: bool,
     /// Whether the operator has declared that the node has no other cluster.
@@ -85,11 +67,6 @@ fn has_witness(swim: &Swim, peer: PeerId) -> bool {
     swim.last_suspicion(peer).is_none_or(|record| {
         record.end.is_some_and(|end| end.from.is_some()) || record.accusers.iter().any(|(by, _)| *by != swim.me().id())
     })
-}
-
-/// Returns how long a new node listens. Members that have not missed a seed do not call it, but probe it within two periods.
-fn listen_time(swim: &Swim) -> Duration {
-    swim.probe_interval().saturating_mul(2).clamp(LISTEN_TIME, MAX_LISTEN_TIME)
 }
 
 /// Counts the nodes that are alive, up to `limit`. Members with the same address are successive processes of one node.
@@ -117,12 +94,7 @@ impl Link {
             lost: BTreeSet::new(),
             returned: BTreeSet::new(),
             witness: None,
-            started: Time::ZERO,
-            listen_until: Time::ZERO,
-            called_until: Time::ZERO,
-            stranger: None,
-            listen_time: listen_time(swim),
-            has_had_stray_packet: false,
+            listening: Listening::new(swim),
             has_met_peer: false,
             was_joining: false,
             is_overridden: false,
@@ -142,31 +114,6 @@ impl Link {
     /// Returns whether a returning node lacks members that it has stored.
     pub(super) fn misses_stored_members(&self) -> bool {
         self.past == Past::Returning && !self.lost.is_empty()
-    }
-
-    /// Notes that a cluster is running and knows of this node.
-    pub(super) fn on_called(&mut self, now: Time) {
-        self.called_until = now + LISTEN_TIME;
-    }
-
-    /// Notes an ordinary ping of a node that is not a live member, and so has known an earlier process at this address.
-    pub(super) fn on_ping_of_stranger(&mut self, peer: Option<PeerId>, now: Time) {
-        if !self.knows_cluster() {
-            self.stranger = Some((peer, now + self.listen_time * 2));
-        }
-    }
-
-    /// Gives the sender of a packet for an earlier process time to miss that process and call. The packet is no proof of a cluster,
-    /// so this happens only once.
-    pub(super) fn on_stray_packet(&mut self, now: Time) {
-        if !self.knows_cluster() && !std::mem::replace(&mut self.has_had_stray_packet, true) {
-            self.listen_until = self.listen_until.max(now + self.listen_time * 3);
-        }
-    }
-
-    /// Returns until when a new node waits for a cluster that has shown itself.
-    fn awaits_cluster_until(&self) -> Time {
-        self.stranger.map_or(self.called_until, |(_, until)| until.max(self.called_until))
     }
 
     /// Keeps an answer if it can confirm the member list, and returns whether it can.
@@ -213,21 +160,17 @@ impl Link {
 
     fn on_member_up(&mut self, peer: PeerId, now: Time) {
         let is_first = !std::mem::replace(&mut self.has_met_peer, true);
-        if let Some((_, until)) = self.stranger.as_mut().filter(|(stranger, _)| stranger.is_none_or(|other| other == peer)) {
-            // The rest of its cluster follows with the sync.
-            *until = (*until).min(now + CALL_INTERVAL);
-        }
+        self.listening.on_member_up(peer, now);
         if self.lost.remove(&peer) {
             self.returned.insert(peer);
-            self.listen_until = now + if self.past == Past::Member { RETURN_TIME } else { LISTEN_TIME };
+            self.listening.set(now + if self.past == Past::Member { RETURN_TIME } else { LISTEN_TIME });
         } else if is_first && self.was_joining && self.started_as_new && self.phase == Phase::Member {
             // The node took itself for the first, and has now joined another cluster.
             self.phase = Phase::Searching;
             self.past = Past::New;
-            self.listen_until = now + LISTEN_TIME;
-        } else if is_first && !self.knows_cluster() && now >= self.listen_until && !self.listen_time.is_zero() {
-            // Nothing shows that the network worked while the node listened.
-            self.listen_until = now + LISTEN_TIME;
+            self.listening.set(now + LISTEN_TIME);
+        } else if is_first && !self.knows_cluster() {
+            self.listening.on_first_peer(now);
         }
     }
 
@@ -255,12 +198,14 @@ impl Link {
 
 impl Lifecycle {
     pub(super) fn start_link(&mut self, cx: Cx<'_, '_>) {
-        self.link.started = cx.now;
         if !self.config.may_be_seed || mutant("new node does not listen for its cluster") {
-            self.link.listen_time = Duration::ZERO;
+            self.link.listening.expect_no_call();
         }
-        self.link.listen_until = cx.now + if self.link.knows_cluster() { LISTEN_TIME } else { self.link.listen_time };
-        if !self.link.knows_cluster() && (self.config.has_seeds || self.config.bootstrap_expect > 1) {
+        if self.link.knows_cluster() {
+            return self.link.listening.start_as_returning(cx.now);
+        }
+        self.link.listening.start_as_new(cx.now);
+        if self.config.has_seeds || self.config.bootstrap_expect > 1 {
             self.link.marker.set(cx, true);
         }
     }
@@ -274,13 +219,10 @@ impl Lifecycle {
         }
         let is_resolved_now = !was_resolved && self.seeds.is_resolved();
         if self.config.may_be_seed && self.seeds.may_name_this_node() {
-            // The peers' lookups fail for as long as this node's, and are as slow.
-            let delay = if is_resolved_now && !link.knows_cluster() { now.since(link.started) } else { Duration::ZERO };
-            let looked_up = link.started + delay + delay.min(MAX_LOOKUP_TIME) + MIN_LOOKUP_INTERVAL;
-            link.listen_until = link.listen_until.max(looked_up + LISTEN_TIME);
+            link.listening.await_lookups((is_resolved_now && !link.knows_cluster()).then_some(now));
         }
         if is_resolved_now && self.seeds.has_missing() {
-            link.listen_until = link.listen_until.max(now + CALL_INTERVAL);
+            link.listening.extend(now + CALL_INTERVAL);
         }
     }
 
@@ -318,9 +260,7 @@ impl Lifecycle {
                 }
             }
         }
-        let deadlines =
-            [self.link.listen_until, self.link.called_until, self.link.awaits_cluster_until(), self.link.started + RECALL_TIME];
-        deadlines.into_iter().filter(|at| *at > cx.now && self.link.phase != Phase::Member).min()
+        self.link.listening.next_deadline(cx.now).filter(|_| self.link.phase != Phase::Member)
     }
 
     fn become_member(&mut self, cx: Cx<'_, '_>, swim: &Swim) {
@@ -337,7 +277,7 @@ impl Lifecycle {
         link.lost.clear();
         link.returned.clear();
         link.witness = None;
-        link.listen_until = cx.now;
+        link.listening.set(cx.now);
         link.was_overridden |= std::mem::take(&mut link.is_overridden);
         link.is_isolation_outdated |= swim.is_empty();
     }
@@ -353,11 +293,11 @@ impl Lifecycle {
 
     fn wait_as_new_node(&mut self, now: Time, swim: &Swim) -> Option<Wait> {
         if self.link.confirmation(swim).is_some() {
-            return None;
+            return self.link.listening.awaits_calls(now).then_some(Wait::Listening);
         }
         let expected = self.config.bootstrap_expect;
         let met = count_nodes(swim, expected);
-        let obstacle = if now < self.link.awaits_cluster_until() {
+        let obstacle = if self.link.listening.awaits_cluster(now) {
             Some(Wait::Confirmation)
         } else if !self.seeds.is_resolved() {
             Some(Wait::Lookup)
@@ -366,7 +306,7 @@ impl Lifecycle {
         } else if met < expected {
             Some(Wait::Nodes { met, expected })
         } else {
-            (now < self.link.listen_until).then_some(Wait::Listening)
+            self.link.listening.is_listening(now).then_some(Wait::Listening)
         };
         let was_clear = std::mem::replace(&mut self.probes.is_clear, obstacle.is_none());
         if self.probes.is_clear && !was_clear && self.seeds.consulted().nth(1).is_some() {
@@ -382,17 +322,17 @@ impl Lifecycle {
             link.lost.pop_first();
         }
         if link.past == Past::Member {
-            let is_confirmed = link.confirmation(swim).is_some() && now >= link.listen_until;
+            let is_confirmed = link.confirmation(swim).is_some() && !link.listening.is_listening(now);
             return (link.is_isolated(swim) || !(link.has_lost_none(swim) || is_confirmed)).then_some(Wait::Members);
         }
         let standing = link.confirmation(swim).map(|witness| witness.standing);
         let has_everyone = link.lost.is_empty() && self.seeds.is_resolved() && !self.seeds.has_missing();
-        let has_called_all = link.lost.is_empty() || now >= link.started + RECALL_TIME;
+        let has_called_all = link.lost.is_empty() || !link.listening.awaits_calls(now);
         if (standing == Some(Standing::Member) && has_called_all) || (standing == Some(Standing::Unconfirmed) && has_everyone) {
             None
-        } else if now < link.called_until {
+        } else if link.listening.is_called(now) {
             Some(Wait::Confirmation)
-        } else if now < link.listen_until {
+        } else if link.listening.is_listening(now) {
             Some(Wait::Listening)
         } else if self.seeds.has_missing() && mutant("returning nodes wait for the seed") {
             Some(Wait::Seeds)
@@ -416,7 +356,7 @@ impl Lifecycle {
         } else if self.seeds.has_missing() {
             Some(Wait::Seeds)
         } else {
-            (now < self.link.listen_until).then_some(Wait::Listening)
+            self.link.listening.is_listening(now).then_some(Wait::Listening)
         }
     }
 }

@@ -1,12 +1,10 @@
 //! The stored mark of a node that has never found its cluster. The members on its disk are then only nodes that it met while
 //! searching, and it must not resume with them as if they were its cluster.
 
-use super::Cx;
+use super::{Cx, STORE_TIMEOUT};
 use bruit_proto::{Duration, Receipt, Restored, Time};
 
 const KEY: &[u8] = b"searching";
-/// A disk that takes longer than this, or fails, does not keep the node from serving.
-const STORE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The interval at which a failed write is repeated.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 

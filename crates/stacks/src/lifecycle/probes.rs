@@ -50,6 +50,8 @@ pub(super) struct Probes {
     /// The same for the calls to stored members.
     next_recall: Time,
     recalls: usize,
+    /// The former members that have answered the last call, but were not live then. Bounded by the member table.
+    found: BTreeSet<PeerId>,
 }
 
 impl Probes {
@@ -76,13 +78,15 @@ impl Probes {
 impl Lifecycle {
     pub(crate) fn on_probe(&mut self, from: Origin, probe: Probe, now: Time) {
         if probe.knows_cluster {
-            self.link.on_called(now);
+            self.link.listening.on_called(now);
         }
         self.probes.received.push((from, probe));
     }
 
     pub(crate) fn on_ping_of_stranger(&mut self, from: Origin, now: Time) {
-        self.link.on_ping_of_stranger(from.peer, now);
+        if !self.link.knows_cluster() {
+            self.link.listening.on_ping_of_stranger(from.peer, now);
+        }
     }
 
     pub(crate) fn on_answer(&mut self, cx: Cx<'_, '_>, from: Origin, answer: Answer) {
@@ -99,10 +103,11 @@ impl Lifecycle {
     pub(super) fn handle_answers(&mut self, cx: Cx<'_, '_>, swim: &Swim) {
         for (peer, Answer { token, standing, digest }) in std::mem::take(&mut self.probes.answers) {
             if standing == Standing::Member {
-                self.link.on_called(cx.now);
+                self.link.listening.on_called(cx.now);
             }
             if !swim.contains(peer) {
-                if token == 0 && self.has_lost(peer) {
+                if token == 0 && swim.member(peer).is_some() {
+                    self.probes.found.insert(peer);
                     cx.notify(Request::Reconcile(peer));
                 }
                 self.on_seed_found(cx, swim, peer, token, standing);
@@ -185,24 +190,32 @@ impl Lifecycle {
         if calls && cx.now >= self.probes.next_call {
             self.call_missing_seeds(cx, swim);
         }
-        let recalls = self.link.misses_stored_members();
+        self.probes.found.retain(|peer| !swim.contains(*peer));
+        let recalls = self.link.misses_stored_members() || !self.probes.found.is_empty();
         if recalls && cx.now >= self.probes.next_recall {
-            self.call_stored_members(cx);
+            self.call_former_members(cx);
         }
         let next_call = earliest(calls.then_some(self.probes.next_call), recalls.then_some(self.probes.next_recall));
         earliest(asks.then_some(self.probes.next_ask), next_call)
     }
 
     /// Calls the stored members that have not appeared. The join ends at the first that answers, and needs TCP, so it may miss
-    /// those that have carried on without this node.
-    fn call_stored_members(&mut self, cx: Cx<'_, '_>) {
+    /// those that have carried on without this node. One that answers is called until it is live, even if it is reported as left.
+    fn call_former_members(&mut self, cx: Cx<'_, '_>) {
         self.probes.next_recall = cx.now + CALL_INTERVAL;
+        let probe = Probe { token: 0, knows_cluster: true };
+        for peer in std::mem::take(&mut self.probes.found).into_iter().take(MAX_CALLS) {
+            send(cx, peer, probe, true);
+        }
+        if !self.link.misses_stored_members() {
+            return;
+        }
         let count = self.link.lost.len();
         let first = self.probes.recalls * MAX_CALLS % count;
-        self.probes.recalls += 1;
         let uses_stream = self.probes.recalls.is_multiple_of(2);
+        self.probes.recalls += 1;
         for peer in self.link.lost.iter().cycle().skip(first).take(count.min(MAX_CALLS)) {
-            send(cx, *peer, Probe { token: 0, knows_cluster: true }, uses_stream);
+            send(cx, *peer, probe, uses_stream);
         }
     }
 
