@@ -216,6 +216,10 @@ impl Hosts {
         (0..self.world.len()).filter(|other| swim.member(id(*other)).is_some_and(|member| member.is_live())).collect()
     }
 
+    pub(super) fn lists_as_left(&self, node: u32, other: u32) -> bool {
+        self.world.protocol(node).swim().member(id(other)).is_some_and(|member| member.status == bruit_stacks::swim::Status::Left)
+    }
+
     /// Returns whether a node lists the running process of another as live.
     pub(super) fn has_met(&self, node: u32, other: u32) -> bool {
         let session = self.world.protocol(other).swim().me().record.session();

@@ -56,8 +56,7 @@ impl Run<'_> {
 
     /// Records the leaves that a stopping node has heard of, although they have not ended yet.
     fn record_heard_leaves(&mut self, node: u32) {
-        let live = self.hosts.live_members(node);
-        let has_left = |other: &u32| self.truth.process(*other).announced_at.is_some() && !live.contains(other);
+        let has_left = |other: &u32| self.truth.process(*other).announced_at.is_some() && self.hosts.lists_as_left(node, *other);
         for other in self.truth.running().filter(has_left).collect::<Vec<_>>() {
             self.truth.host_mut(node).members.remove(&other);
         }

@@ -271,10 +271,10 @@ impl<'a> Run<'a> {
     }
 
     pub(super) fn stop(&mut self, node: u32, stop: Stop) {
-        if stop == Stop::PowerCut {
-            self.hosts.world.unplug(node);
-        } else {
-            self.hosts.world.kill(node);
+        match stop {
+            Stop::PowerCut => self.hosts.world.unplug(node),
+            Stop::Leave => _ = self.hosts.world.stop(node),
+            _ => self.hosts.world.kill(node),
         }
         self.truth.host_mut(node).process = None;
         self.record_change(|| format!("n{node} stops ({stop:?})"));
