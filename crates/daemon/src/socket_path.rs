@@ -14,7 +14,7 @@ pub fn folder() -> PathBuf {
 
 /// Returns the directories that a client searches: the user's first, then the system-wide one.
 pub fn folders() -> Vec<PathBuf> {
-    runtime().into_iter().chain([system()]).collect()
+    runtime().filter(|folder| *folder != system()).into_iter().chain([system()]).collect()
 }
 
 fn runtime() -> Option<PathBuf> {

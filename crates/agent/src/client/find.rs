@@ -113,9 +113,6 @@ async fn describe_running() -> String {
     for folder in socket_path::folders() {
         names.extend(live_sockets(&folder).await.unwrap_or_default().into_iter().map(|x| x.0));
     }
-    // With `XDG_RUNTIME_DIR=/run`, a folder is listed twice.
-    names.sort_unstable();
-    names.dedup();
     if names.is_empty() { "start one with `bruit agent`".into() } else { format!("running agents: {}", names.join(", ")) }
 }
 

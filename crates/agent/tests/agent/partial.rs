@@ -49,6 +49,7 @@ fn only_commands_that_need_full_membership_are_rejected() {
         assert_exit(&out, 7);
         assert!(text(&out.stderr).contains("this node uses partial membership"), "{command}: {}", text(&out.stderr));
     }
+    assert_exit(&machine.bruit(&["wait"]), 0);
     for path in ["/v1/info", "/v1/members", "/v1/peers", "/v1/health", "/v1/events", "/readyz", "/v1/picture"] {
         assert_eq!(get(&machine, path).0, 200, "{path}");
     }

@@ -22,6 +22,8 @@ const AGREEMENT_TIME: Duration = Duration::from_secs(3);
 
 /// The routes that read the key-value store, whose replica is served during a partition. Nothing else outlasts a restart.
 const STORED_PATHS: [&str; 2] = ["/v1/kv", "/v1/state/namespaces"];
+/// The route that lists the slots that would move. Without the other members, that list is empty.
+const PLAN_PATH: &str = "/v1/ring/plan";
 
 /// Returns whether the search is about to end without anybody's help.
 fn is_starting(status: Status) -> bool {
@@ -48,7 +50,8 @@ pub(crate) async fn gate(State(agent): State<Arc<Agent>>, request: Request, next
     }
     let before = agent.node.lifecycle();
     let is_stored = STORED_PATHS.iter().any(|prefix| crate::api::is_below(request.uri().path(), prefix));
-    let reads_live_view = request.method() == Method::GET && !is_stored;
+    let reads_live_view = !is_stored && (request.method() == Method::GET || request.uri().path().ends_with("/ping"));
+    let is_plan = request.uri().path() == PLAN_PATH;
     let response = next.run(request).await;
     let is_explained = match response.extensions().get::<ProblemCode>() {
         Some(ProblemCode::NotSynced) => true,
@@ -56,6 +59,7 @@ pub(crate) async fn gate(State(agent): State<Arc<Agent>>, request: Request, next
         Some(
             ProblemCode::UnknownKey | ProblemCode::UnknownMember | ProblemCode::UnknownNamespace | ProblemCode::UnknownNumber,
         ) => before.phase == Phase::Searching || (before.phase == Phase::CutOff && reads_live_view),
+        None => is_plan && !before.has_found_cluster,
         _ => false,
     };
     if !is_explained || (before.wait.is_none() && agent.node.lifecycle().wait.is_none()) {
