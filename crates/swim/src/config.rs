@@ -83,7 +83,7 @@ pub struct Config {
     /// How long dead and left members are retained. Must outlast every copy of a stale update. Default: 24 h, like Serf's
     /// `TombstoneTimeout`.
     pub tombstone: Duration,
-    /// The interval at which a random dead member is pinged, so that partitions heal automatically. Default: 2 periods.
+    /// The interval at which the next dead member is pinged, so that partitions heal automatically. Default: 2 periods.
     pub reconnect_every: Duration,
     /// The interval at which a random seed is pinged, so that separate clusters with a common seed merge. Default: 60 s.
     pub seeds_every: Duration,

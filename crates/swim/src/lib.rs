@@ -15,7 +15,7 @@
 //!   reaches the suspect (`port_watch`).
 //! * **Direct refutation.** A suspect replies directly to its accuser. A member that is listed as dead or left and still sends
 //!   pings receives its own tombstone, so that it can refute it.
-//! * **Automatic partition healing**, however long the partition lasted. A random dead member is pinged every two periods, and a
+//! * **Automatic partition healing**, however long the partition lasted. One dead member is pinged every two periods, and a
 //!   seed every minute (`maintenance`).
 //! * **Adaptive timeouts.** On a congested network the whole protocol slows down instead of adding traffic. If only some
 //!   peers are far away, only the probe timeout grows (`pacing`).

@@ -1,7 +1,7 @@
 use crate::active_state::ActiveState;
 use crate::member::Status;
 use crate::{Config, Event, Message, Swim};
-use bruit_proto::{Context, Duration, Origin, PeerId, Time};
+use bruit_proto::{Context, Duration, Origin, PeerId, Time, mix};
 
 /// The maximum number of dead and left members retained, with their addresses.
 const MAX_TOMBSTONES: usize = 4096;
@@ -27,6 +27,8 @@ pub(crate) struct Isolation {
     /// The sequence number of the last periodic ping to a seed, until it is acknowledged.
     seed_ping: Option<u32>,
     merged_with: Option<PeerId>,
+    /// The number of pings to missing members, which selects the next one.
+    missing_pings: u32,
 }
 
 bruit_kit::idle!(Isolation {
@@ -36,7 +38,8 @@ bruit_kit::idle!(Isolation {
     duplicate: Duplicate { session: 0, updates: 0 },
     mismatch: Mismatch { count: 0, since: Time::ZERO },
     seed_ping: None,
-    merged_with: None
+    merged_with: None,
+    missing_pings: 0
 });
 
 /// Tracks the datagrams that the socket buffered during a long pause.
@@ -158,15 +161,14 @@ impl Swim {
         }
     }
 
-    /// Pings one random member that is dead or was removed on this node, so that the two sides of a healed partition reconnect.
+    /// Pings a member that is dead or was removed on this node, so that the two sides of a healed partition reconnect. The members
+    /// take turns, which bounds the time until each is pinged, and each node starts with another one.
     fn ping_dead_member(&mut self, cx: &mut Context<'_, Self>) {
-        let dead = || self.members.tombstones().filter(|m| m.is_missing()).chain(self.restored());
-        let count = dead().count();
-        if count == 0 {
-            return;
-        }
-        let i = cx.rng.below(count as u32) as usize;
-        let peer = dead().nth(i).expect("the index is below the count").id();
+        let missing = || self.members.tombstones().filter(|m| m.is_missing()).chain(self.restored());
+        let turn = mix(self.id().0).wrapping_add(self.active.isolation.missing_pings.into());
+        let Some(index) = turn.checked_rem(missing().count() as u64) else { return };
+        let peer = missing().nth(index as usize).expect("the index is below the count").id();
+        self.active.isolation.missing_pings = self.active.isolation.missing_pings.wrapping_add(1);
         let seq = self.next_seq();
         cx.send(peer, Message::Ping { seq, digest: self.members.digest() });
     }

@@ -159,6 +159,8 @@ fn scenarios_that_need_more_than_two_factors_pass() {
         "seeds=none,n0=power:old:3,n1=power:wiped:1,n2=runs,udp=n1,remedy",
         "seeds=none,n0=kill:kept:3,n1=runs,n2=power:wiped:2,cut=n2,joiner,remedy",
         "seeds=first,n0=leave:kept:3,n1=power:old:1,n2=kill:none:2,tcp=n0,remedy",
+        // Each of several missing members is pinged within seconds.
+        "seeds=none,n0=kill:never,n1=kill:none:2,n2=runs,cut=n2,joiner,remedy,remove",
     ];
     for seed in 1..=5 {
         assert_pass(&scenarios.map(|text| text.parse().unwrap()), seed);
