@@ -173,7 +173,7 @@ fn restart_alone(seed: &str) {
     for path in ["/v1/members/d", "/v1/state/keys/zone?node=b", "/v1/ring/plan"] {
         assert_eq!(crate::http::get(&cluster.machine, path).0, 503, "{path}");
     }
-    let ping = cluster.run("a", "ping b");
+    let ping = cluster.run("a", "ping d");
     assert!(crate::machine::text(&ping.stderr).contains("are gone for good"), "{ping:?}");
     assert!(!cluster.run("a", "agg get load1").status.success(), "the agent does not answer for all members");
     assert_eq!(crate::http::get(&cluster.machine, "/v1/state/namespaces/bucket/absent").0, 404, "the replica is complete");
