@@ -66,7 +66,8 @@ impl Builder {
     }
 
     async fn assemble(self) -> Result<Starting, StartError> {
-        let Builder { driver, config, max_event_rate, membership, seeds, bootstrap_expect, features: settings } = self;
+        let Builder { driver, config, max_event_rate, marks_events, membership, seeds, bootstrap_expect, features: settings } =
+            self;
         config.events.check()?;
         if bootstrap_expect > 1 && membership == Membership::Partial {
             return Err(StartError::Partial("`bootstrap_expect`"));
@@ -94,6 +95,7 @@ impl Builder {
             let make = |local: &mut Local| {
                 let listener = Box::new(move |status| _ = status_sender.send_replace(status));
                 let full = base_stack(config, max_event_rate, membership, local).with_lifecycle(lifecycle, listener);
+                let full = if marks_events { full.with_event_marks() } else { full };
                 features.install(full, local, &mut extensions)
             };
             let handle = bound.run(loaded, make, (from_stack_event, map_mismatch, rewrite_log), report_missed())?;

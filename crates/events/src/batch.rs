@@ -162,7 +162,7 @@ impl<S: Spread> Events<S> {
                 cx.send(peer, stored.message(cx.now));
             }
         }
-        for stamp in events.keys().filter(|stamp| self.infective.remove(stamp)) {
+        for stamp in events.keys().filter(|stamp| !self.delivery.order.contains(stamp) && self.infective.remove(stamp)) {
             cx.notify(Event::Quiet(stamp.id));
         }
         self.request_missing(cx);

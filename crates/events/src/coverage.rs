@@ -58,14 +58,13 @@ impl<S: Spread> Events<S> {
     }
 
     /// Starts tracking a new event if its origin requested coverage. `delivered` is whether the local node is a recipient.
-    pub(crate) fn track_coverage(&mut self, cx: &mut Context<'_, Self>, event: &UserEvent, arrival: Arrival, delivered: bool) {
-        let me = Some(self.me).filter(|_| delivered);
+    pub(crate) fn track_coverage(&mut self, cx: &mut Context<'_, Self>, event: &UserEvent, arrival: Arrival) {
         let known = match event.wait {
             // A local event that arrives from a peer was published before a restart, so no caller is waiting for it.
             _ if event.stamp.id.origin == self.me && arrival.via.is_some() => return,
             Wait::No => return,
-            Wait::Named => Holders::Named(me.into_iter().collect()),
-            Wait::Counted => Holders::Counted { delivered, children: BTreeMap::new() },
+            Wait::Named => Holders::Named(BTreeSet::new()),
+            Wait::Counted => Holders::Counted { delivered: false, children: BTreeMap::new() },
         };
         self.expire(cx.now);
         if self.trackers.len() >= MAX_TRACKERS {
@@ -81,7 +80,21 @@ impl<S: Spread> Events<S> {
         let depth = (cx.peers.cluster_size() + 1).ilog2().saturating_sub(u32::from(arrival.hop)).max(1);
         let (id, wait) = (event.stamp.id, self.hop_time() * depth);
         self.trackers.push(CoverageTracker::new(id, cx.now, arrival.hop, arrival.via, known, wait));
-        if id.origin == self.me && delivered {
+        self.schedule_reports(cx);
+    }
+
+    /// Adds the local node to the coverage of an event, if that is tracked.
+    pub(crate) fn cover_delivery(&mut self, cx: &mut Context<'_, Self>, event: &UserEvent) {
+        let id = event.stamp.id;
+        if event.wait == Wait::No {
+            return;
+        }
+        let Some(tracker) = self.trackers.iter_mut().rfind(|tracker| tracker.id == id) else { return };
+        match &mut tracker.known {
+            Holders::Named(_) => _ = tracker.add([self.me]),
+            Holders::Counted { delivered, .. } => *delivered = true,
+        }
+        if id.origin == self.me {
             cx.notify(Event::Covered(id));
         }
         self.schedule_reports(cx);

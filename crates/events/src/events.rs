@@ -4,10 +4,12 @@ use crate::batch::Batch;
 use crate::config::Config;
 use crate::counters::Counters;
 use crate::coverage_tracker::CoverageTracker;
+use crate::delivery::Delivery;
 use crate::id::{EventId, Stamp};
 use crate::loss_detection::LossDetection;
 use crate::message::{Answer, Message, Trace};
 use crate::neighbour_check::NeighbourCheck;
+use crate::order::SERIAL_ALIGNMENT;
 use crate::persistence::Persistence;
 use crate::rate::MaxRate;
 use crate::retransmission::{Missing, REQUEST_SEQ};
@@ -28,7 +30,7 @@ use std::sync::Arc;
 pub enum Timer {
     /// Checks that the ring neighbours have the latest events, after a period without new ones.
     Check,
-    /// Closes the repair sessions that have nothing left to send.
+    /// Closes the repair sessions that have nothing left to send, and attends to the events that wait for earlier ones.
     Finish,
     /// Sends the events that were held back: those deferred until the clock is synced, or a batch under load.
     Release,
@@ -73,6 +75,7 @@ pub struct Events<S: Spread = SpreadMode> {
     /// Coverage trackers, oldest first.
     pub(crate) trackers: Vec<CoverageTracker>,
     pub(crate) store: Store,
+    pub(crate) delivery: Delivery,
     pub(crate) spread: S,
     pub(crate) batch: Batch,
     pub(crate) missing: Missing,
@@ -128,13 +131,14 @@ impl<S: Spread> Events<S> {
             tags: Tags::default(),
             trackers: Vec::new(),
             store: Store::new(config.window, config.window_bytes),
+            delivery: Delivery::default(),
             spread,
             batch: Batch::default(),
             missing: Missing::default(),
             infective: BTreeSet::new(),
             counters: Counters::default(),
             clock: Lamport::default(),
-            serial: (mix(session) >> 32) as u32,
+            serial: ((mix(session) >> 32) as u32).wrapping_mul(SERIAL_ALIGNMENT),
             member_since: Time::ZERO,
             had_peers: false,
             last_new_event: None,
@@ -178,7 +182,7 @@ impl<S: Spread> Events<S> {
     }
 
     /// Returns whether the event's filter selects the local node.
-    fn matches_filter(&self, event: &UserEvent) -> bool {
+    pub(crate) fn matches_filter(&self, event: &UserEvent) -> bool {
         event.filter.matches(&self.name, &self.tags)
     }
 
@@ -192,9 +196,10 @@ impl<S: Spread> Events<S> {
         &self.store
     }
 
-    /// Returns whether the protocol is idle: it has no copies to send, no deferred events and no repair sessions.
+    /// Returns whether the protocol is idle: it has no copies to send, no deferred or waiting events and no repair sessions.
     pub fn is_quiet(&self) -> bool {
-        self.spread.is_quiet() && self.batch.is_empty() && self.deferred.is_empty() && self.sessions.is_empty()
+        let holds_events = !self.batch.is_empty() || !self.deferred.is_empty() || !self.delivery.order.is_empty();
+        self.spread.is_quiet() && !holds_events && self.sessions.is_empty()
     }
 
     /// Returns a snapshot of the counters.
@@ -225,9 +230,11 @@ impl<S: Spread> Events<S> {
         arrival: Arrival,
         transport: Transport,
     ) -> Seen {
-        let is_recent = self.config.replay || arrival.age <= cx.now.since(self.member_since);
+        let is_after_join = arrival.age <= cx.now.since(self.member_since);
+        let is_recent = self.config.replay || is_after_join;
         let sent_to_member = is_recent || self.was_sent_while_down(&event.stamp, arrival.age, cx.wall);
-        let seen = self.store.insert(StoredEvent { event: event.clone(), arrival, received_at: cx.now, sent_to_member });
+        let stored = StoredEvent { event: event.clone(), arrival, received_at: cx.now, sent_to_member };
+        let seen = self.store.insert(stored.clone());
         match seen {
             Seen::Old => {
                 self.counters.old += 1;
@@ -241,7 +248,7 @@ impl<S: Spread> Events<S> {
                 self.spread.again(event.stamp, arrival.via, cx.peers.cluster_size());
                 self.update_infective(cx);
                 if mutant("event delivered twice") {
-                    self.deliver(cx, &event, arrival);
+                    self.emit(cx, &event, arrival, None);
                 }
             }
             Seen::New => {
@@ -249,11 +256,12 @@ impl<S: Spread> Events<S> {
                 self.counters.overheard += u64::from(transport == Transport::Group);
                 self.last_new_event = Some(cx.now);
                 self.mismatches = 0;
-                if self.record_received(cx, event.stamp, sent_to_member) && sent_to_member {
-                    self.deliver(cx, &event, arrival);
+                if !sent_to_member {
+                    self.record_received(cx, event.stamp, false);
                 }
+                self.track_coverage(cx, &event, arrival);
+                self.deliver_in_order(cx, stored, is_after_join);
                 self.record_losses(cx);
-                self.track_coverage(cx, &event, arrival, sent_to_member && self.matches_filter(&event));
                 self.infective.insert(event.stamp);
                 if is_recent && !mutant("event never relayed") {
                     if transport != Transport::Repair {
@@ -266,22 +274,6 @@ impl<S: Spread> Events<S> {
             }
         }
         seen
-    }
-
-    fn deliver(&mut self, cx: &mut Context<'_, Self>, event: &UserEvent, arrival: Arrival) {
-        if self.matches_filter(event) {
-            self.counters.delivered += 1;
-            let UserEvent { stamp, name, payload, .. } = event;
-            cx.notify(Event::Delivered(Delivered {
-                id: stamp.id,
-                origin: stamp.id.origin,
-                ltime: stamp.ltime,
-                name: name.clone(),
-                payload: payload.clone(),
-                via: arrival.via,
-                hop: arrival.hop,
-            }));
-        }
     }
 
     /// Forwards a new event, and schedules a check of the ring neighbours. An event whose origin waits for it is never batched.
@@ -390,7 +382,7 @@ impl<S: Spread> Protocol for Events<S> {
     fn on_timer(&mut self, cx: &mut Context<'_, Self>, timer: Timer) {
         match timer {
             Timer::Check => self.check_neighbours(cx),
-            Timer::Finish => self.sessions.finish(|stream| cx.close(stream)),
+            Timer::Finish => self.on_wake(cx),
             Timer::Release if self.joined => self.send_batch(cx),
             Timer::Release => self.mark_joined(cx),
             Timer::Keep => self.flush(cx),

@@ -63,6 +63,16 @@ pub struct Stamp {
 }
 
 impl Stamp {
+    /// Returns by how many serials this event follows `earlier`, or `None` if it is not a later event of the same process.
+    ///
+    /// A process advances its clock by at least one for each serial. The next process starts at a random serial, so it is
+    /// mistaken for its predecessor with a probability of (difference of the Lamport times) / 2^32.
+    pub fn serials_since(&self, earlier: &Stamp) -> Option<u32> {
+        let serials = self.id.serial.wrapping_sub(earlier.id.serial);
+        let is_successor = (1..=self.ltime.checked_sub(earlier.ltime)?).contains(&serials.into());
+        (is_successor && self.id.origin == earlier.id.origin).then_some(serials)
+    }
+
     /// Returns the 64-bit hash that represents the event in digests.
     pub fn hash(&self) -> u64 {
         mix(self.id.origin.0 ^ mix(self.ltime ^ mix(u64::from(self.id.serial))))

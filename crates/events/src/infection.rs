@@ -91,7 +91,7 @@ impl<S: Spread> Events<S> {
         }
         let (spread, batch, peers) = (&self.spread, &self.batch, cx.peers.cluster_size());
         self.infective.retain(|stamp| {
-            let is_active = spread.tells(stamp, peers) || batch.contains(stamp);
+            let is_active = spread.tells(stamp, peers) || batch.contains(stamp) || self.delivery.order.contains(stamp);
             if !is_active {
                 cx.notify(Event::Quiet(stamp.id));
             }

@@ -37,13 +37,9 @@ pub(crate) struct Gap {
 
 impl Gap {
     /// Returns `None` if the two stamps are not successive events of one process.
-    ///
-    /// A process advances its clock by at least one for each serial. The next process starts at a random serial, so it is
-    /// mistaken for its predecessor with a probability of (difference of the Lamport times) / 2^32.
     fn between(earlier: &Stamp, later: &Stamp) -> Option<Gap> {
-        let serials = u64::from(later.id.serial.wrapping_sub(earlier.id.serial));
-        let is_successor = (1..=later.ltime.checked_sub(earlier.ltime)?).contains(&serials);
-        is_successor.then(|| Gap { events: serials - 1, times: earlier.ltime + 1..later.ltime })
+        let serials = later.serials_since(earlier)?;
+        Some(Gap { events: u64::from(serials) - 1, times: earlier.ltime + 1..later.ltime })
     }
 }
 

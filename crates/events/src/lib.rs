@@ -4,7 +4,7 @@
 //! within a few hops, and anti-entropy repairs the rest.
 //!
 //! ```text
-//!   Events::event ──stamp──> Store ── if new ──> deliver if the filter matches; relay now and piggyback later (Spread)
+//!   Events::event ──stamp──> Store ── if new ──> deliver in order, if the filter matches; relay now and piggyback later (Spread)
 //!                              ^                                │ no new event for Config::quiet
 //!   Message::Event ────────────┘                                v
 //!                                                Message::Check to each ring neighbour that has not confirmed
@@ -22,6 +22,8 @@
 //! * **Deduplication.** An event is not delivered again if its [`Stamp`] is in the window or below the floor. A stamp is (Lamport
 //!   time, origin, serial). Serials start at a random value in each process, so a restarted origin does not reuse a stamp even
 //!   if its clock was reset.
+//! * **Order.** The events of one origin are delivered in the order in which it sent them, and a backlog in Lamport order. An event
+//!   waits for earlier ones for at most [`MAX_ORDER_WAIT`]. One that arrives after that is [marked](Events::mark) as late.
 //! * **Joining.** Each copy carries the event's age, and a node delivers only events sent after it became a member. A new node
 //!   therefore stores older events, and serves them for repair, without delivering them, while a node that was partitioned
 //!   delivers the events that it missed. [`Config::replay`] delivers the older events too.
@@ -50,6 +52,7 @@ mod config;
 mod counters;
 mod coverage;
 mod coverage_tracker;
+mod delivery;
 mod deprecated;
 mod difference;
 mod events;
@@ -62,6 +65,7 @@ mod losses;
 mod message;
 mod neighbour_check;
 mod notation;
+mod order;
 mod persistence;
 mod rate;
 mod retransmission;
@@ -77,12 +81,14 @@ pub use carried_event::CarriedEvent;
 pub use config::{BadConfig, Config};
 pub use counters::Counters;
 pub use coverage::Covered;
+pub use delivery::Mark;
 #[allow(deprecated)]
 pub use deprecated::*;
 pub use events::{Event, Events, Timer};
 pub use id::{EventId, ParseEventIdError, Stamp};
 pub use infection::{Infection, InfectionState};
 pub use message::{Answer, Have, Hello, Message, Reply, Report, Trace};
+pub use order::MAX_ORDER_WAIT;
 pub use rate::MaxRate;
 pub use spread::{Carried, Relay, Spread, SpreadMode};
 pub use store::Store;

@@ -184,6 +184,10 @@ impl<S: Spread> Events<S> {
         // Fewer stamps than recorded were left by an earlier release, which keeps only the minimum.
         let is_complete = persistence.stamps.len() >= persistence.recorded_len;
         persistence.drop_oldest_stamps(if is_complete { persistence.recorded_len } else { MIN_STAMPS });
+        for stamp in persistence.stamps.iter().filter(|stamp| stamp.ltime <= self.clock.now()) {
+            self.delivery.order.restore(*stamp);
+        }
+        self.delivery.order.skip_to(self.clock.now());
         if let Some(marker) = persistence.marker {
             persistence.restored_marker = Some(marker);
             let horizon = persistence.horizon.map_or(0, |oldest| oldest.ltime);

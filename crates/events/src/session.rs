@@ -2,7 +2,7 @@
 
 use crate::config::Config;
 use crate::difference::Difference;
-use crate::events::{Events, Timer};
+use crate::events::Events;
 use crate::id::Stamp;
 use crate::ledger::split_trailer;
 use crate::message::{Hello, Message, Reply};
@@ -78,7 +78,7 @@ impl<S: Spread> Events<S> {
                         session.end();
                         self.on_runs(cx, runs);
                         cx.wake(stream);
-                        cx.set(Timer::Finish, Duration::ZERO);
+                        self.wake_at(cx, cx.now);
                     }
                     _ => cx.reject(from, "a want that answers nothing"),
                 }
@@ -99,7 +99,7 @@ impl<S: Spread> Events<S> {
                     session.state.on_received(&stamp);
                 }
             }
-            Message::Busy if self.sessions.stop(stream) => cx.set(Timer::Finish, Duration::ZERO),
+            Message::Busy if self.sessions.stop(stream) => self.wake_at(cx, cx.now),
             Message::Busy => cx.reject(from, "busy, but nobody asked"),
             _ => cx.reject(from, "part of a packet in a conversation"),
         }
@@ -162,7 +162,7 @@ impl<S: Spread> Events<S> {
         let event = |stamp: &Stamp| self.store.get(stamp).map(|stored| stored.message(cx.now));
         let sent = session.fill(room, Message::clone, event);
         if session.is_done() {
-            cx.set(Timer::Finish, Duration::ZERO);
+            self.wake_at(cx, cx.now);
         }
         self.counters.repaired += sent.len() as u64;
         if let Some(oldest) = sent.iter().min().and_then(|stamp| self.store.get(stamp)) {
@@ -178,7 +178,12 @@ impl<S: Spread> Events<S> {
     }
 
     pub(crate) fn on_closed(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, reason: CloseReason) {
-        if let Some(session) = self.sessions.closed(cx.now, stream, cx.rng).filter(|session| session.is_outbound()) {
+        let Some(session) = self.sessions.closed(cx.now, stream, cx.rng) else { return };
+        // The peer may have sent further events meanwhile, so the session does not show that its own are complete.
+        if reason == CloseReason::Done && session.transferred && session.state.lacking.is_empty() {
+            self.on_caught_up(cx, None);
+        }
+        if session.is_outbound() {
             self.counters.failed += u64::from(reason != CloseReason::Done);
             if let Some(peer) = session.peer.filter(|_| reason != CloseReason::Done) {
                 self.loss_detection.forget_peer(peer);

@@ -6,7 +6,7 @@
 use crate::case::{Act, Case, Dissemination, Entry};
 use crate::check::{Invariant, Options, Violation, verify};
 use crate::{shrink, swarm};
-use Invariant::{A1, D2, D3, D4, D5, H1, K1, K2, K3, K4, K5, L1, M2, M3, M5, M6, M9, O1, R2, R3, S1};
+use Invariant::{A1, D2, D3, D4, D5, D6, H1, K1, K2, K3, K4, K5, L1, M2, M3, M5, M6, M9, O1, R2, R3, S1};
 use bruit_sim::{Links, runner};
 
 /// A bug that can be injected into a protocol.
@@ -38,6 +38,7 @@ pub const ALL: [Mutant; 34] = [
     Mutant { name: "digest compares equal always", expected_invariants: &[D3, M5] },
     Mutant { name: "event delivered before it is recorded", expected_invariants: &[D5] },
     Mutant { name: "skipped Lamport times not counted", expected_invariants: &[D5] },
+    Mutant { name: "events delivered in the order of arrival", expected_invariants: &[D6] },
     Mutant { name: "restarted process reuses its generation", expected_invariants: &[S1] },
     Mutant { name: "histories compare equal always", expected_invariants: &[H1] },
     Mutant { name: "report added twice", expected_invariants: &[A1] },

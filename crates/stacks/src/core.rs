@@ -186,6 +186,13 @@ impl Core {
         self
     }
 
+    /// Also emits the events that are not new to this node. See [`Events::with_marks`].
+    #[must_use]
+    pub fn with_event_marks(mut self) -> Core {
+        self.events = self.events.with_marks();
+        self
+    }
+
     /// Sets the membership mode. Call this before the node starts and after [`with_persistence`](Core::with_persistence).
     ///
     /// In any mode other than [`Membership::Full`], Plumtree disseminates events and [`CoreConfig::spread`] is ignored.

@@ -58,6 +58,13 @@ impl Full {
         self
     }
 
+    /// Also emits the events that are not new to this node. See [`Core::with_event_marks`].
+    #[must_use]
+    pub fn with_event_marks(mut self) -> Full {
+        self.core = self.core.with_event_marks();
+        self
+    }
+
     /// Sets the membership mode. Call this before the node starts. See [`Core::with`].
     ///
     /// # Panics

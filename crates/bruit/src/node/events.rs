@@ -7,7 +7,7 @@ use crate::types::error::CallError;
 use crate::types::event::Event;
 use bruit_node::Mismatch;
 use bruit_proto::{Change, Context, Peers};
-use bruit_stacks::events::Refused;
+use bruit_stacks::events::{Delivered, Mark, Refused};
 use bruit_stacks::swim::Member;
 use bruit_stacks::{Full, history};
 use std::net::SocketAddr;
@@ -77,6 +77,14 @@ pub(crate) fn from_history_event(full: &Full, event: history::Event) -> Option<E
     }
 }
 
+fn from_delivery(full: &Full, event: Delivered) -> Event {
+    match full.events().mark(&event).filter(|_| full.events().has_marks()) {
+        Some(Mark::Late) => Event::Late(event),
+        Some(Mark::Replayed { age }) => Event::Replayed { event, age },
+        _ => Event::Delivered(event),
+    }
+}
+
 /// Converts a membership or user event, resolving peer ids to members.
 pub(crate) fn from_core_event(full: &Full, event: bruit_stacks::Event) -> Option<Event> {
     let member = |peer, make: fn(Member) -> Event| full.swim().last_known(peer).cloned().map(make);
@@ -97,7 +105,7 @@ pub(crate) fn from_core_event(full: &Full, event: bruit_stacks::Event) -> Option
         bruit_stacks::Event::NameTaken => Some(Event::NameTaken),
         bruit_stacks::Event::Gone => Some(Event::Gone),
         bruit_stacks::Event::Isolated(is) => Some(Event::Isolated(is)),
-        bruit_stacks::Event::Delivered(delivered) => Some(Event::Delivered(delivered)),
+        bruit_stacks::Event::Delivered(event) => Some(from_delivery(full, event)),
         bruit_stacks::Event::Quiet(id) => Some(Event::Quiet(id)),
         bruit_stacks::Event::Covered(id) => Some(Event::Covered(id)),
         bruit_stacks::Event::Traced { peer, id, trace } => Some(Event::Traced { peer, id, trace }),

@@ -19,6 +19,7 @@ pub struct Builder {
     pub(crate) driver: Driver,
     pub(crate) config: CoreConfig,
     pub(crate) max_event_rate: Option<MaxRate>,
+    pub(crate) marks_events: bool,
     pub(crate) membership: Membership,
     pub(crate) seeds: Vec<String>,
     pub(crate) bootstrap_expect: u32,
@@ -31,6 +32,7 @@ impl Builder {
             driver: Driver::bind(address),
             config: CoreConfig::default(),
             max_event_rate: None,
+            marks_events: false,
             membership: Membership::Full,
             seeds: Vec::new(),
             bootstrap_expect: 0,
@@ -125,6 +127,13 @@ impl Builder {
     pub fn max_event_rate(mut self, rate: MaxRate) -> Builder {
         self.driver = self.driver.event_capacity(rate.window());
         self.max_event_rate = Some(rate);
+        self
+    }
+
+    /// Reports an event that has been overtaken by a later one of its sender as [`Event::Late`](crate::Event::Late) instead of
+    /// [`Event::Delivered`](crate::Event::Delivered), and also emits [`Event::Replayed`](crate::Event::Replayed).
+    pub fn mark_events(mut self) -> Builder {
+        self.marks_events = true;
         self
     }
 

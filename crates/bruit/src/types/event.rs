@@ -32,7 +32,21 @@ pub enum Event {
     /// A member's tags or addresses changed.
     Changed(Member),
     /// A user event addressed to this node, to a group that includes it, or to all members was delivered.
+    ///
+    /// The events of one sender are delivered in the order in which it sent them, unless one is missing for more than three
+    /// seconds. [`Builder::mark_events`](crate::Builder::mark_events) tells those apart.
     Delivered(Delivered),
+    /// A user event was delivered after a later one of its sender. Only with [`Builder::mark_events`](crate::Builder::mark_events).
+    Late(Delivered),
+    /// This node has fetched a user event that it does not deliver, because an earlier process has done so or the event was sent
+    /// before the node joined. A program that records the ids that it has processed finds those that it has not among these. Only
+    /// with [`Builder::mark_events`](crate::Builder::mark_events).
+    Replayed {
+        /// The event.
+        event: Delivered,
+        /// The time since it was sent.
+        age: Duration,
+    },
     /// This many events were sent while this node was a member, and peers no longer had them when it could have received them.
     /// The count includes events addressed to other members only.
     Missed(u64),

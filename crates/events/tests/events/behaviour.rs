@@ -1,7 +1,8 @@
 //! Tests of the guarantees that applications rely on.
 
-use crate::common::Cluster;
+use crate::common::{Cluster, Node};
 use bruit_events::{Config, Filter, Refused, UserEvent};
+use bruit_proto::harness::Harness;
 use bruit_proto::{Duration, PeerId, Tags};
 
 fn names(from: u32, to: u32) -> Vec<String> {
@@ -58,11 +59,11 @@ fn isolated_node_catches_up_in_order() {
     cluster.run(20);
     assert_eq!(cluster.delivered(5), [""; 0]);
     cluster.net.heal();
-    cluster.until_all_store(100, Duration::from_secs(5)).expect("the node is repaired within 5 s");
+    let is_repaired = |net: &Harness<Node>| net.site(5).events.counters().delivered == 100;
+    cluster.net.run_until(Duration::from_secs(5), is_repaired).expect("the node is repaired within 5 s");
     let delivered = cluster.deliveries(5);
     assert_eq!(delivered.len(), 100);
-    let in_order = delivered.windows(2).filter(|w| w[0].ltime <= w[1].ltime).count();
-    assert!(in_order >= 95, "{in_order} of 99 in order");
+    assert!(delivered.is_sorted_by_key(|event| event.ltime));
 }
 
 #[test]
@@ -82,7 +83,8 @@ fn both_sides_of_a_partition_catch_up() {
     }
     cluster.run(60);
     cluster.net.heal();
-    cluster.until_all_store(60, Duration::from_secs(10)).expect("both sides receive all events");
+    let is_repaired = |net: &Harness<Node>| (1..=20).all(|i| net.site(i).events.counters().delivered == 60);
+    cluster.net.run_until(Duration::from_secs(10), is_repaired).expect("both sides receive all events");
     assert!((1..=20).all(|i| cluster.delivered(i).len() == 60));
 }
 

@@ -7,6 +7,7 @@ mod coverage;
 mod infection;
 mod load;
 mod losses;
+mod order;
 mod persistence;
 mod repair;
 mod spread;

@@ -1,7 +1,7 @@
-//! The invariants of event delivery: D1 to D4.
+//! The invariants of event delivery: D1 to D4, and D6.
 
 use super::violation::Invariant;
-use bruit_events::{Covered, Delivered, EventId};
+use bruit_events::{Covered, Delivered, EventId, MAX_ORDER_WAIT};
 use bruit_proto::PeerId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -21,6 +21,9 @@ pub(super) const WINDOW: usize = 512;
 /// because nodes order events by Lamport time and not by send time.
 const EVICTION_THRESHOLD: usize = WINDOW / 2;
 
+/// How much faster than virtual time a node's clock may run, and the error of a time in the checker.
+const ORDER_MARGIN: Duration = Duration::from_millis(500);
+
 /// Identifies a process by its host and its generation on that host.
 pub(super) type Process = (u32, u32);
 
@@ -30,6 +33,8 @@ struct SentEvent {
     at: Duration,
     payload: Vec<u8>,
     origin: Process,
+    /// The number of events that were sent before it.
+    number: u32,
     /// Whether the origin had not yet joined any peer.
     before_join: bool,
     /// The Lamport time of the event, known after its first delivery.
@@ -61,12 +66,14 @@ pub(super) struct EventLog(BTreeMap<EventId, SentEvent>);
 
 impl EventLog {
     pub(super) fn record_sent(&mut self, id: EventId, origin: Process, before_join: bool, at: Duration, payload: Vec<u8>) {
+        let number = self.0.len() as u32;
         self.0.insert(
             id,
             SentEvent {
                 at,
                 payload,
                 origin,
+                number,
                 before_join,
                 ltime: None,
                 delivered_by: BTreeSet::new(),
@@ -174,6 +181,39 @@ impl EventLog {
                 let text = format!("{id:?}, sent at {:?} by node {:?}, was never delivered", sent.at, sent.origin.0);
                 return Err((process.0, text));
             }
+        }
+        Ok(())
+    }
+}
+
+/// The order in which each process has delivered the events of each other one (D6).
+#[derive(Debug, Default)]
+pub(super) struct DeliveryOrder {
+    /// For a receiver and an origin, the delivered event that was sent last, with its number.
+    newest: BTreeMap<(Process, Process), (u32, EventId)>,
+}
+
+/// A delivery, as [`DeliveryOrder`] needs it.
+pub(super) struct Arrival {
+    pub(super) receiver: Process,
+    pub(super) id: EventId,
+    pub(super) at: Duration,
+    pub(super) is_marked_late: bool,
+}
+
+impl DeliveryOrder {
+    pub(super) fn check(&mut self, log: &EventLog, Arrival { receiver, id, at, is_marked_late }: Arrival) -> Result<(), String> {
+        let Some(sent) = log.0.get(&id) else { return Ok(()) };
+        let newest = self.newest.entry((receiver, sent.origin)).or_insert((sent.number, id));
+        if sent.number >= newest.0 {
+            *newest = (sent.number, id);
+            return Ok(());
+        }
+        if !is_marked_late {
+            return Err(format!("{id:?} was delivered after {:?}, and not marked as late", newest.1));
+        }
+        if at + ORDER_MARGIN < sent.at + MAX_ORDER_WAIT {
+            return Err(format!("{:?} did not wait for {id:?}, which was sent {:?} ago", newest.1, at.saturating_sub(sent.at)));
         }
         Ok(())
     }

@@ -7,7 +7,7 @@ mod restarts;
 mod ring;
 
 use super::deadlines::{ExpectedChange, PendingChanges, Pings};
-use super::events::{EventLog, Process, WINDOW};
+use super::events::{DeliveryOrder, EventLog, Process, WINDOW};
 use super::history::AcknowledgedEntries;
 use super::marks;
 use super::members::{SelfReports, View};
@@ -60,6 +60,7 @@ pub(crate) struct Run<'a> {
     reported_up: Vec<BTreeSet<PeerId>>,
     self_reports: SelfReports,
     event_log: EventLog,
+    delivery_order: DeliveryOrder,
     disks: Vec<restarts::DiskRecord>,
     /// The active event streams: the time of the next event, the end time, and the action that started the stream.
     streams: Vec<(Duration, Duration, Act)>,
@@ -141,6 +142,7 @@ impl<'a> Run<'a> {
             reported_up: vec![BTreeSet::new(); n],
             self_reports: SelfReports::default(),
             event_log: EventLog::default(),
+            delivery_order: DeliveryOrder::default(),
             disks: vec![restarts::DiskRecord::default(); n],
             streams: Vec::new(),
             acknowledged_entries: AcknowledgedEntries::default(),

@@ -32,6 +32,8 @@ invariants! {
     D4: "a node that is reported to have an event has delivered it",
     D5: "a node with a disk does not deliver an event again after a crash, and each event sent \
          while it was down is delivered or counted as missed",
+    D6: "the events of one process are delivered in the order in which it sent them, except for one that has been missing for \
+         seconds and is marked as late",
     S1: "after the faults, all members have the endpoint state that each owner publishes, even after restarts without a disk",
     H1: "after the faults, all histories are equal and no acknowledged entry is missing",
     A1: "the result of a query is the sum of the gauges of the members that it reports as covered",

@@ -2,12 +2,12 @@
 
 use super::{ProcessState, Run};
 use crate::case::MAX_PACKETS_PER_S;
-use crate::check::events::Process;
+use crate::check::events::{Arrival, Process};
 use crate::check::members::ExpectedMembership;
 use crate::check::sums;
 use crate::check::violation::{Invariant, Violation};
 use crate::cluster::id;
-use bruit_events::EventId;
+use bruit_events::{EventId, Mark};
 use bruit_proto::{Change, PeerId, Peers};
 use bruit_sim::NodeEvent;
 use bruit_stacks::{Event, FullEvent};
@@ -88,6 +88,11 @@ impl Run<'_> {
                 let result = self.event_log.record_delivery(self.process(node), id, event);
                 result.map_err(|(invariant, message)| self.violation(invariant, Some(node), message))?;
                 self.check_delivered_once(node, event.id)?;
+                let is_marked_late =
+                    !self.world.is_up(node) || self.world.protocol(node).events().mark(event) == Some(Mark::Late);
+                let arrival = Arrival { receiver: self.process(node), id: event.id, at: emitted.at, is_marked_late };
+                let result = self.delivery_order.check(&self.event_log, arrival);
+                result.map_err(|message| self.violation(Invariant::D6, Some(node), message))?;
             }
             Event::Member { peer, change: Change::Down } if self.case.is_benign() => {
                 let is_alive = |p: &&ProcessState| p.id == *peer && p.since + MIN_PROCESS_AGE <= emitted.at && !p.leaving;

@@ -1,0 +1,190 @@
+//! Delivers events as they leave the [`Order`], and asks for those that it waits for.
+
+use crate::events::{Event, Events, Timer};
+use crate::id::Stamp;
+use crate::message::{Answer, Message};
+use crate::order::{Order, Released};
+use crate::retransmission::REQUEST_SEQ;
+use crate::spread::Spread;
+use crate::store::{Arrival, StoredEvent};
+use crate::user_event::{Delivered, UserEvent};
+use bruit_proto::{Context, Duration, PeerId, Time, mutant};
+use std::collections::BTreeMap;
+
+/// The number of events that are released in one turn. Each has up to four effects, and a turn is limited to 10,000.
+const MAX_RELEASED: usize = 1_024;
+/// The number of missing events that are requested at once. A longer gap is left to a repair session.
+const MAX_REQUESTS: usize = 16;
+
+/// What sets a [delivered](Event::Delivered) event apart from the others.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Mark {
+    /// A later event of the same sender has stopped waiting for this one.
+    Late,
+    /// The event is not new to this node: an earlier process has received it, or it was sent before the node joined. Such an
+    /// event is emitted only [on request](Events::with_marks).
+    Replayed {
+        /// The time since the event was sent.
+        age: Duration,
+    },
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Delivery {
+    pub(crate) order: Order,
+    /// The marks of the newest events that have one.
+    marks: BTreeMap<Stamp, Mark>,
+    has_marks: bool,
+    /// When to ask for missing events next, and the interval before that.
+    next_ask: Option<(Time, Duration)>,
+    /// When [`Timer::Finish`] fires.
+    armed: Option<Time>,
+}
+
+impl<S: Spread> Events<S> {
+    /// Declares that the caller reads the [mark](Events::mark) of each delivered event. Events that are not new to this node are
+    /// then emitted too, in order with the others, for a consumer that keeps its own record of them.
+    #[must_use]
+    pub fn with_marks(mut self) -> Self {
+        self.delivery.has_marks = true;
+        self
+    }
+
+    /// Returns whether [`with_marks`](Events::with_marks) was called.
+    pub fn has_marks(&self) -> bool {
+        self.delivery.has_marks
+    }
+
+    /// Returns the mark of an event that has just been delivered, if it has one.
+    pub fn mark(&self, event: &Delivered) -> Option<Mark> {
+        self.delivery.marks.get(&Stamp { ltime: event.ltime, id: event.id }).copied()
+    }
+
+    /// Delivers a new event once it is its turn.
+    pub(crate) fn deliver_in_order(&mut self, cx: &mut Context<'_, Self>, stored: StoredEvent, is_recent: bool) {
+        if mutant("events delivered in the order of arrival") {
+            return self.on_released(cx, Released { stored, is_late: false });
+        }
+        // The events that are replayed after a restart leave no gap, because an earlier process has received them.
+        let awaits_replays = self.has_marks() && self.was_member_before() && !self.delivery.order.has_caught_up();
+        self.delivery.order.push(stored, is_recent && (!awaits_replays || cx.peers.is_empty()));
+        if cx.peers.is_empty() {
+            self.delivery.order.on_complete(self.me);
+        }
+        self.release(cx);
+    }
+
+    /// Handles the finding that a peer has nothing more to send. `matching` is that peer if it has the same digest.
+    pub(crate) fn on_caught_up(&mut self, cx: &mut Context<'_, Self>, matching: Option<PeerId>) {
+        let order = &mut self.delivery.order;
+        // A session raises the clock before it transfers the events.
+        let has_all_of_clock = self.sessions.is_empty();
+        order.on_caught_up();
+        if order.is_empty() {
+            return order.skip_to(if has_all_of_clock { self.clock.now() } else { 0 });
+        }
+        if let Some(peer) = matching {
+            order.on_complete(peer);
+        }
+        if has_all_of_clock {
+            order.on_complete(self.me);
+        }
+        self.release(cx);
+        self.update_infective(cx);
+    }
+
+    /// Delivers the events that need not wait, and schedules the next look at the others.
+    fn release(&mut self, cx: &mut Context<'_, Self>) {
+        let is_under_load = self.batch.is_under_load(cx.now);
+        self.delivery.order.skip_to(self.store.floor().map_or(0, |floor| floor.ltime));
+        self.delivery.order.expire(cx.now, 2 * self.config.window);
+        for _ in 0..MAX_RELEASED {
+            let Some(released) = self.delivery.order.pop(cx.now, is_under_load) else { return self.await_missing(cx) };
+            self.on_released(cx, released);
+        }
+        self.wake_at(cx, cx.now);
+    }
+
+    fn await_missing(&mut self, cx: &mut Context<'_, Self>) {
+        let Some(deadline) = self.delivery.order.deadline() else {
+            self.delivery.next_ask = None;
+            return;
+        };
+        let (ask_at, _) = *self.delivery.next_ask.get_or_insert((cx.now + self.config.quiet, self.config.quiet));
+        self.wake_at(cx, deadline.min(ask_at));
+    }
+
+    /// Makes [`Timer::Finish`] fire no later than `at`.
+    pub(crate) fn wake_at(&mut self, cx: &mut Context<'_, Self>, at: Time) {
+        if self.delivery.armed.is_none_or(|armed| at < armed) {
+            self.delivery.armed = Some(at);
+            cx.set(Timer::Finish, at.since(cx.now));
+        }
+    }
+
+    pub(crate) fn on_wake(&mut self, cx: &mut Context<'_, Self>) {
+        self.delivery.armed = None;
+        self.sessions.finish(|stream| cx.close(stream));
+        if self.delivery.order.is_empty() {
+            return;
+        }
+        if let Some((_, interval)) = self.delivery.next_ask.filter(|(at, _)| *at <= cx.now) {
+            self.delivery.next_ask = Some((cx.now + interval * 2, interval * 2));
+            self.ask_for_missing(cx);
+        }
+        self.release(cx);
+        self.update_infective(cx);
+    }
+
+    /// Asks the origin of the first waiting event for its predecessors, and for its digest, which starts a repair or ends the wait.
+    /// Under load, batches carry the requests, and digests never match.
+    fn ask_for_missing(&mut self, cx: &mut Context<'_, Self>) {
+        let Some(first) = self.delivery.order.first().filter(|_| !self.is_batching(cx.now)) else { return };
+        let origin = Some(first.id.origin).filter(|origin| *origin != self.me && cx.peers.contains(*origin));
+        let Some(peer) = origin.or_else(|| cx.pick_one(&|_| false)) else { return };
+        for id in self.delivery.order.predecessors(first).take(MAX_REQUESTS) {
+            cx.send(peer, Message::Answer { id, seq: REQUEST_SEQ, answer: Answer::NotMine });
+        }
+        self.counters.checked += 1;
+        cx.send(peer, Message::Check);
+    }
+
+    /// An event is recorded only now, so that a restart fetches those that were still waiting.
+    fn on_released(&mut self, cx: &mut Context<'_, Self>, Released { stored, is_late }: Released) {
+        let StoredEvent { event, arrival, sent_to_member, .. } = &stored;
+        let is_new = *sent_to_member && self.record_received(cx, event.stamp, true);
+        if !self.matches_filter(event) {
+            return;
+        }
+        if is_new {
+            self.counters.delivered += 1;
+            self.emit(cx, event, *arrival, is_late.then_some(Mark::Late));
+        } else if self.delivery.has_marks {
+            self.emit(cx, event, *arrival, Some(Mark::Replayed { age: stored.age(cx.now) }));
+        }
+        if *sent_to_member {
+            self.cover_delivery(cx, event);
+        }
+    }
+
+    pub(crate) fn emit(&mut self, cx: &mut Context<'_, Self>, event: &UserEvent, arrival: Arrival, mark: Option<Mark>) {
+        let UserEvent { stamp, name, payload, .. } = event;
+        if let Some(mark) = mark {
+            let marks = &mut self.delivery.marks;
+            if marks.len() >= 2 * self.config.window.max(MAX_RELEASED) {
+                marks.pop_first();
+            }
+            marks.insert(*stamp, mark);
+        }
+        cx.notify(Event::Delivered(Delivered {
+            id: stamp.id,
+            origin: stamp.id.origin,
+            ltime: stamp.ltime,
+            name: name.clone(),
+            payload: payload.clone(),
+            via: arrival.via,
+            hop: arrival.hop,
+        }));
+    }
+}

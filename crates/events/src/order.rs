@@ -1,0 +1,253 @@
+//! The queue in which events wait for their predecessors.
+//!
+//! No message names an event's predecessors, so that all releases can relay each other's events. They are inferred:
+//!
+//! | an event waits | because |
+//! |---|---|
+//! | for the serials that its process has used before | a process numbers its events consecutively, starting after a multiple of [`SERIAL_ALIGNMENT`] |
+//! | for lower Lamport times, except under load if it directly follows the last event of its process | every time belongs to an event, which may be one of an earlier process of the origin |
+//! | until a peer has nothing more to send, if it is part of a backlog | concurrent events share a time, so the first two rules do not show that a backlog is complete |
+//!
+//! The first two waits end early if the origin has nothing more to send, and all end after [`MAX_ORDER_WAIT`].
+
+use crate::config::Config;
+use crate::id::{EventId, Stamp};
+use crate::store::StoredEvent;
+use bruit_proto::{Duration, PeerId, Time};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+/// The longest time for which an event waits for earlier ones. It allows for a repair session at 20 % packet loss.
+pub const MAX_ORDER_WAIT: Duration = Duration::from_secs(3);
+/// The serials of a process start after a random multiple of this number. Earlier releases start anywhere.
+pub(crate) const SERIAL_ALIGNMENT: u32 = 16_384;
+/// An event of an unknown process is taken for one of its first if its serial is at most this far from such a multiple: one burst.
+const MAX_INITIAL_SERIAL: u32 = 512;
+/// An event that is this old on arrival has missed its dissemination. This is also the error of an age.
+const BACKLOG_AGE: Duration = Duration::from_secs(1);
+/// The number of processes of one origin whose last event is remembered.
+const MAX_PROCESSES: usize = 4;
+/// The number of origins whose last event is remembered, about 600 kB in total.
+const MAX_ORIGINS: usize = Config::MAX_WINDOW;
+
+/// The last event of a process that has left the queue.
+#[derive(Clone, Copy, Debug)]
+struct Last {
+    stamp: Stamp,
+    /// When it arrived, and its age then. `None` if an earlier process received it.
+    arrival: Option<(Time, Duration)>,
+}
+
+impl Last {
+    fn is_of_same_process(&self, stamp: &Stamp) -> bool {
+        self.stamp == *stamp || stamp.serials_since(&self.stamp).or(self.stamp.serials_since(stamp)).is_some()
+    }
+
+    /// Returns whether this event was sent after another one of the same origin. A process that has lost its disk may start with
+    /// a lower Lamport time than its predecessor, so ages decide between processes where they can.
+    fn is_after(&self, other: &StoredEvent, now: Time) -> bool {
+        let has_higher_stamp = self.stamp > other.event.stamp;
+        if self.is_of_same_process(&other.event.stamp) {
+            return has_higher_stamp;
+        }
+        let Some(age) = self.arrival.map(|(at, age)| age + now.since(at)) else { return false };
+        if age.abs_diff(other.age(now)) > BACKLOG_AGE { age < other.age(now) } else { has_higher_stamp }
+    }
+}
+
+#[derive(Debug)]
+struct Waiting {
+    stored: StoredEvent,
+    /// If the event is part of a backlog, the number of the catch-up that it waits for.
+    catch_up: Option<u64>,
+}
+
+/// The waiting events of one origin.
+#[derive(Debug, Default)]
+struct Queue {
+    events: BTreeMap<Stamp, Waiting>,
+    /// The origin has no missing event below this stamp to send.
+    complete_to: Option<Stamp>,
+}
+
+/// An event that leaves the queue.
+pub(crate) struct Released {
+    pub(crate) stored: StoredEvent,
+    /// Whether a later event of its origin has left the queue before it.
+    pub(crate) is_late: bool,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Order {
+    queues: BTreeMap<PeerId, Queue>,
+    /// The first event of each queue.
+    heads: BTreeSet<Stamp>,
+    /// The waiting events in the order of arrival, each with the end of its wait. May include some that have left.
+    deadlines: VecDeque<(Time, Stamp)>,
+    /// The events up to this stamp wait no longer.
+    expired_to: Option<Stamp>,
+    last: BTreeMap<PeerId, Vec<Last>>,
+    /// No Lamport time up to this one is waited for.
+    frontier: u64,
+    /// The number of times that a peer has had nothing more to send.
+    catch_ups: u64,
+}
+
+impl Order {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.heads.is_empty()
+    }
+
+    pub(crate) fn contains(&self, stamp: &Stamp) -> bool {
+        self.queues.get(&stamp.id.origin).is_some_and(|queue| queue.events.contains_key(stamp))
+    }
+
+    /// Returns the first waiting event.
+    pub(crate) fn first(&self) -> Option<Stamp> {
+        self.heads.first().copied()
+    }
+
+    /// Returns when the longest wait ends.
+    pub(crate) fn deadline(&self) -> Option<Time> {
+        self.deadlines.front().map(|(at, _)| *at)
+    }
+
+    /// Records an event that an earlier process has received. Call this in ascending order.
+    pub(crate) fn restore(&mut self, stamp: Stamp) {
+        self.remember(Last { stamp, arrival: None });
+    }
+
+    /// Stops waiting for the Lamport times up to `ltime`.
+    pub(crate) fn skip_to(&mut self, ltime: u64) {
+        self.frontier = self.frontier.max(ltime);
+    }
+
+    /// Adds a new event. Unless it `is_recent`, it is part of a backlog whatever its age.
+    pub(crate) fn push(&mut self, stored: StoredEvent, is_recent: bool) {
+        let stamp = stored.event.stamp;
+        let catch_up = (!is_recent || stored.arrival.age >= BACKLOG_AGE).then_some(self.catch_ups + 1);
+        self.deadlines.push_back((stored.received_at + MAX_ORDER_WAIT, stamp));
+        let events = &mut self.queues.entry(stamp.id.origin).or_default().events;
+        let head = events.keys().next().copied();
+        events.insert(stamp, Waiting { stored, catch_up });
+        if head.is_none_or(|head| stamp < head) {
+            if let Some(head) = head {
+                self.heads.remove(&head);
+            }
+            self.heads.insert(stamp);
+        }
+    }
+
+    /// Records that a peer has nothing more to send.
+    pub(crate) fn on_caught_up(&mut self) {
+        self.catch_ups += 1;
+    }
+
+    pub(crate) fn has_caught_up(&self) -> bool {
+        self.catch_ups > 0
+    }
+
+    /// Records that no event is to be expected before the waiting ones of `origin`.
+    pub(crate) fn on_complete(&mut self, origin: PeerId) {
+        if let Some(queue) = self.queues.get_mut(&origin) {
+            queue.complete_to = queue.events.keys().next_back().copied();
+        }
+    }
+
+    /// Ends the waits that have lasted too long, and the longest ones while more than `capacity` events have arrived since.
+    pub(crate) fn expire(&mut self, now: Time, capacity: usize) {
+        while let Some((at, stamp)) = self.deadlines.front().copied() {
+            if self.contains(&stamp) {
+                if now < at && self.deadlines.len() <= capacity {
+                    return;
+                }
+                self.expired_to = self.expired_to.max(Some(stamp));
+            }
+            self.deadlines.pop_front();
+        }
+    }
+
+    /// Returns the ids of the events that the process of `stamp` is known to have sent before it, and that have not left the queue.
+    pub(crate) fn predecessors(&self, stamp: Stamp) -> impl Iterator<Item = EventId> + use<> {
+        let serials = self.serials_since_last(&stamp).or(self.serials_since_start(&stamp)).unwrap_or(1);
+        (1..serials).rev().map(move |back| EventId { serial: stamp.id.serial.wrapping_sub(back), ..stamp.id })
+    }
+
+    fn serials_since_last(&self, stamp: &Stamp) -> Option<u32> {
+        self.last.get(&stamp.id.origin)?.iter().find_map(|last| stamp.serials_since(&last.stamp))
+    }
+
+    /// Returns the probable number of an event in its process, if no other event of that process is known.
+    fn serials_since_start(&self, stamp: &Stamp) -> Option<u32> {
+        let is_known = self.last.get(&stamp.id.origin).is_some_and(|all| all.iter().any(|last| last.is_of_same_process(stamp)));
+        Some(stamp.id.serial % SERIAL_ALIGNMENT).filter(|number| !is_known && (1..=MAX_INITIAL_SERIAL).contains(number))
+    }
+
+    /// Takes the first event that need not wait.
+    pub(crate) fn pop(&mut self, now: Time, is_under_load: bool) -> Option<Released> {
+        let Some(stamp) = self.find_ready(is_under_load) else {
+            self.expired_to = None;
+            return None;
+        };
+        let queue = self.queues.get_mut(&stamp.id.origin)?;
+        let stored = queue.events.remove(&stamp)?.stored;
+        self.heads.remove(&stamp);
+        match queue.events.keys().next() {
+            Some(next) => _ = self.heads.insert(*next),
+            None => _ = self.queues.remove(&stamp.id.origin),
+        }
+        if self.heads.is_empty() {
+            self.deadlines.clear();
+        }
+        let is_late = self.last.get(&stamp.id.origin).is_some_and(|all| all.iter().any(|last| last.is_after(&stored, now)));
+        self.remember(Last { stamp, arrival: Some((stored.received_at, stored.arrival.age)) });
+        Some(Released { stored, is_late })
+    }
+
+    fn find_ready(&self, is_under_load: bool) -> Option<Stamp> {
+        for stamp in &self.heads {
+            if Some(*stamp) <= self.expired_to {
+                return Some(*stamp);
+            }
+            let queue = &self.queues[&stamp.id.origin];
+            let catch_up = queue.events[stamp].catch_up;
+            let has_lower_times = stamp.ltime <= self.frontier.saturating_add(1);
+            let has_no_gap = match self.serials_since_last(stamp) {
+                Some(1) => has_lower_times || (is_under_load && catch_up.is_none()),
+                Some(_) => false,
+                // The first events of a process in a backlog have often left all windows.
+                None => has_lower_times && (catch_up.is_some() || self.serials_since_start(stamp) <= Some(1)),
+            };
+            if catch_up <= Some(self.catch_ups) && (has_no_gap || Some(*stamp) <= queue.complete_to) {
+                return Some(*stamp);
+            }
+            if catch_up.is_some() {
+                // Nothing overtakes a backlog.
+                return None;
+            }
+        }
+        None
+    }
+
+    fn remember(&mut self, new: Last) {
+        self.skip_to(new.stamp.ltime);
+        if self.last.len() >= MAX_ORIGINS && !self.last.contains_key(&new.stamp.id.origin) {
+            self.forget_older_half();
+        }
+        let processes = self.last.entry(new.stamp.id.origin).or_default();
+        match processes.iter_mut().find(|last| last.is_of_same_process(&new.stamp)) {
+            Some(last) if last.stamp < new.stamp => *last = new,
+            Some(_) => {}
+            None => {
+                processes.drain(..processes.len().saturating_sub(MAX_PROCESSES - 1));
+                processes.push(new);
+            }
+        }
+    }
+
+    fn forget_older_half(&mut self) {
+        let newest = |processes: &[Last]| processes.iter().map(|last| last.stamp).max();
+        let mut stamps: Vec<Option<Stamp>> = self.last.values().map(|processes| newest(processes)).collect();
+        let median = *stamps.select_nth_unstable(MAX_ORIGINS / 2).1;
+        self.last.retain(|_, processes| newest(processes) > median);
+    }
+}
