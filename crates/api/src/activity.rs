@@ -16,6 +16,9 @@ pub struct StreamQuery {
     /// Also stream this many sampled packets per second from each watched node (at most 50, and 500 in total), as well as traffic
     /// totals, exchanges and averages. These events have no id.
     pub packets: u32,
+    /// Also stream the user events that the agent holds without delivering them, marked as `replayed`. After a gap, stream the
+    /// events of the window that were in it. For a client that records which events it has processed.
+    pub replay: bool,
 }
 
 keywords! {
@@ -167,6 +170,15 @@ pub struct Activity {
     /// The number of hops that the user event took.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hop: Option<u8>,
+    /// Present if a later event of the same sender was delivered before the user event.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub late: Option<bool>,
+    /// Present if an earlier process of the agent has delivered the user event, or it was sent before the agent joined.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replayed: Option<bool>,
+    /// The age of a replayed event, in milliseconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub age_ms: Option<u64>,
     /// For `infection`: the node has stopped forwarding the event.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schemars(extend("enum" = ["removed"])))]

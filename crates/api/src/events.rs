@@ -83,6 +83,9 @@ pub struct RecentEvent {
     /// The node at which the event originated.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub from: Option<String>,
+    /// The event's Lamport time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ltime: Option<u64>,
     /// The age of the event, in milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub age_ms: Option<u64>,

@@ -41,6 +41,10 @@ pub(crate) async fn describe(node: &Node, names: &mut NameCache, event: &Event) 
         Event::Left(m) => of_member(Kind::Left, m),
         Event::Changed(m) => of_member(Kind::Changed, m),
         Event::Delivered(delivery) => delivered(node, names, delivery).await,
+        Event::Late(delivery) => Activity { late: Some(true), ..delivered(node, names, delivery).await },
+        Event::Replayed { event, age } => {
+            Activity { replayed: Some(true), age_ms: Some(age.as_millis() as u64), ..delivered(node, names, event).await }
+        }
         Event::Quiet(id) => {
             Activity { id: Some(id.to_string()), state: Some(InfectionState::Removed), ..Activity::new(Kind::Infection) }
         }
@@ -124,6 +128,7 @@ pub(crate) fn log(entry: &Activity) {
             warn!(target: LOG, count = entry.missed, "events were missed: peers no longer had them when this node caught up")
         }
         Kind::Infection => debug!(target: LOG, id = entry.id.as_deref(), "removed"),
+        Kind::Event if entry.replayed.is_some() => {}
         Kind::Event => debug!(target: LOG, name = member, from = entry.from.as_deref(), "event"),
         Kind::RingAlone => warn!(target: LOG, "this agent is the only ring member and serves all keys"),
         Kind::RingDiffers => warn!(target: LOG, member, why, "a member's ring differs from the local ring"),

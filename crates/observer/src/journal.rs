@@ -28,6 +28,8 @@ pub(crate) struct Entry {
     pub(crate) number: u64,
     /// The entry's kind, such as `up`, `dead` or `event`.
     pub(crate) kind: ActivityKind,
+    /// Whether it is a user event that only readers who ask for replays get.
+    pub(crate) is_replayed: bool,
     /// The entry's JSON, serialised once for all readers.
     pub(crate) data: String,
 }
@@ -68,6 +70,9 @@ pub struct Journal {
     pub(crate) session: u64,
     entries: Mutex<VecDeque<Arc<Entry>>>,
     max_entries: usize,
+    /// A window of the last user events, which other entries do not displace.
+    events: Mutex<VecDeque<Arc<Entry>>>,
+    max_events: usize,
     failures: Mutex<JoinFailures>,
     /// The number of member transitions to alive, suspect, dead and left.
     transitions: [AtomicU64; 4],
@@ -82,6 +87,8 @@ impl Journal {
             session,
             entries: Mutex::default(),
             max_entries: ENTRIES_PER_EVENT * window,
+            events: Mutex::default(),
+            max_events: window,
             failures: Mutex::default(),
             transitions: Default::default(),
             newest: watch::Sender::new(0),
@@ -130,6 +137,12 @@ impl Journal {
         entries.get((after + 1 - oldest) as usize).cloned().map(ReadResult::Entry)
     }
 
+    /// Returns the user events that are still kept among the `count` entries after sequence number `after`.
+    pub(crate) fn events_among(&self, after: u64, count: u64) -> VecDeque<Arc<Entry>> {
+        let events = self.events.lock().unwrap_or_else(PoisonError::into_inner);
+        events.iter().filter(|entry| (after + 1..=after + count).contains(&entry.number)).cloned().collect()
+    }
+
     /// Appends an entry and logs it. Repeated join failures are rate-limited.
     pub(crate) fn add(&self, data: &Activity) {
         let failures = || self.failures.lock().unwrap_or_else(PoisonError::into_inner);
@@ -146,7 +159,16 @@ impl Journal {
         if entries.len() == self.max_entries {
             entries.pop_front();
         }
-        entries.push_back(Arc::new(Entry { number, kind: data.kind.clone(), data: activity::to_json(data) }));
+        let is_replayed = data.replayed.is_some();
+        let entry = Arc::new(Entry { number, kind: data.kind.clone(), is_replayed, data: activity::to_json(data) });
+        if data.kind == ActivityKind::Event {
+            let mut events = self.events.lock().unwrap_or_else(PoisonError::into_inner);
+            if events.len() == self.max_events {
+                events.pop_front();
+            }
+            events.push_back(Arc::clone(&entry));
+        }
+        entries.push_back(entry);
         self.newest.send_replace(number);
     }
 

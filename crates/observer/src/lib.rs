@@ -135,7 +135,7 @@ impl Observer {
                             data.node = Some(name.into());
                         }
                     }
-                    Event::Delivered(_) => lock(&self.infections).delivered(node.name(), &data),
+                    Event::Delivered(_) | Event::Late(_) => lock(&self.infections).delivered(node.name(), &data),
                     Event::Quiet(_) => lock(&self.infections).stopped_forwarding(node.name(), &data),
                     _ => {}
                 }

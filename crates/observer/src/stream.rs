@@ -1,5 +1,6 @@
 //! `/v1/stream`: the journal as server-sent events. Event ids have the form `session.number`, and `Last-Event-ID` resumes after
 //! that id. A stream first sends the id of its starting position. `?packets=RATE` adds sampled packets, which have no id.
+//! `?replay=true` adds every user event that the agent holds and the client may not have seen.
 
 use super::Observer;
 use super::journal::{Entry, ReadResult};
@@ -11,8 +12,10 @@ use axum::response::sse::{Event, KeepAlive, Sse};
 use bruit_api::activity::{Activity, ActivityKind, Missed, StreamQuery};
 use bruit_http::{Problem, Query};
 use futures_util::{Stream, stream};
+use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::future::pending;
+use std::sync::Arc;
 use tokio::sync::SemaphorePermit;
 use tokio::sync::broadcast::error::RecvError;
 
@@ -23,6 +26,9 @@ struct Reader {
     /// The first message, until it has been sent.
     first: Option<First>,
     packets: Option<Subscription>,
+    has_replays: bool,
+    /// The user events in the last gap that have not been sent yet. `after` is already the end of that gap.
+    recovered: VecDeque<Arc<Entry>>,
 }
 
 /// The first message of a stream. It always has an id, so a client can resume even if it disconnects before the first event.
@@ -40,7 +46,8 @@ pub(super) async fn stream(
 ) -> Result<Sse<impl Stream<Item = Result<Event, Infallible>>>, Problem> {
     let permit = permit(&observer)?;
     let packets = (query.packets > 0).then(|| observer.subscribe(query.packets));
-    let reader = Reader::new(observer, packets, headers.get("last-event-id").and_then(|id| id.to_str().ok()));
+    let last = headers.get("last-event-id").and_then(|id| id.to_str().ok());
+    let reader = Reader { has_replays: query.replay, ..Reader::new(observer, packets, last) };
     let events = stream::unfold((reader, permit), |(mut reader, permit)| async move {
         let event = reader.next().await?;
         Some((Ok(event), (reader, permit)))
@@ -74,7 +81,7 @@ impl Reader {
             Some((session, number)) if session == observer.journal.session && number <= newest => (number, First::Id),
             Some(_) => (0, First::Restarted),
         };
-        Reader { observer, after, first: Some(first), packets }
+        Reader { observer, after, first: Some(first), packets, has_replays: false, recovered: VecDeque::new() }
     }
 
     async fn next(&mut self) -> Option<Event> {
@@ -86,22 +93,39 @@ impl Reader {
             }
             None => {}
         }
-        let result = tokio::select! {
-            biased;
-            result = self.observer.journal.next(self.after) => result,
-            event = next_sample(&mut self.packets) => return Some(event),
-        };
-        match result {
-            ReadResult::Entry(entry) => {
-                self.after = entry.number;
-                Some(entry_event(id(self), &entry))
+        loop {
+            if let Some(entry) = self.recovered.pop_front() {
+                // The last one ends the gap, so that a client that resumes after it is not told of the gap again.
+                let number = if self.recovered.is_empty() { self.after } else { entry.number };
+                return Some(entry_event(self.observer.journal.id(number), &entry));
             }
-            ReadResult::Lagged(n) => {
-                self.after += n;
-                Some(event(&lagged(n)).id(id(self)))
+            let result = tokio::select! {
+                biased;
+                result = self.observer.journal.next(self.after) => result,
+                event = next_sample(&mut self.packets) => return Some(event),
+            };
+            match result {
+                ReadResult::Entry(entry) => {
+                    self.after = entry.number;
+                    if self.has_replays || !entry.is_replayed {
+                        return Some(entry_event(id(self), &entry));
+                    }
+                }
+                ReadResult::Lagged(count) => return Some(self.skip(count)),
+                ReadResult::End => return None,
             }
-            ReadResult::End => None,
         }
+    }
+
+    /// Skips entries that the journal has evicted, and returns the report of that gap.
+    fn skip(&mut self, count: u64) -> Event {
+        let journal = &self.observer.journal;
+        if self.has_replays {
+            self.recovered = journal.events_among(self.after, count);
+        }
+        self.after += count;
+        let position = self.recovered.front().map_or(self.after, |first| first.number - 1);
+        event(&lagged(count - self.recovered.len() as u64)).id(journal.id(position))
     }
 }
 

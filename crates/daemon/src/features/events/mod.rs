@@ -24,5 +24,5 @@ fn configure(node: Builder, settings: &Settings) -> Builder {
     let spread = settings.events.dissemination.spread(settings.profile, settings.events.rumor_every);
     let mut config = CoreConfig { spread, ..CoreConfig::of(settings.profile) };
     config.events.payload = settings.events.max_payload;
-    node.config(config).max_event_rate(settings.events.max_rate)
+    node.config(config).max_event_rate(settings.events.max_rate).mark_events()
 }

@@ -33,6 +33,7 @@ async fn all(State(agent): State<Arc<Agent>>) -> JsonResult<Vec<RecentEvent>> {
             id: Some(infection.event.stamp.id.to_string()),
             name: Some(infection.event.name.to_string()),
             from: Some(name(infection.event.stamp.id.origin)),
+            ltime: Some(infection.event.stamp.ltime),
             age_ms: Some(infection.age.as_millis() as u64),
             state,
             sends_left: Some(left),
