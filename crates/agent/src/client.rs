@@ -4,6 +4,7 @@ mod aggregate;
 pub(crate) mod credentials;
 mod cursor;
 mod find;
+mod follow;
 mod force_leave;
 mod handle;
 mod http;
@@ -41,6 +42,7 @@ use bruit_api::state::NewValue;
 use bruit_api::tags::TagPatch;
 use bruit_daemon::BAD_CONFIG;
 use bruit_daemon::settings::{listing, redact};
+use follow::Followed;
 use http::{Reply, Socket, decode};
 use serde::Serialize;
 use serde_json::Value;
@@ -85,17 +87,20 @@ pub(crate) fn run(command: &Client, agent: Option<String>, format: Output) -> Re
         Err(failure) => return Ok(report_failure(failure)),
     };
     with_agent(agent, async |agent| {
+        match command {
+            Client::Monitor { cursor } => return monitor::run(&Followed::new(agent), format, &[], cursor.as_deref()).await,
+            Client::State(StateCommand::Watch) => {
+                let kinds = [ActivityKind::State, ActivityKind::StateRemoved, ActivityKind::Lagged];
+                return monitor::run(&Followed::new(agent), format, &kinds, None).await;
+            }
+            _ => {}
+        }
         let socket = find::agent(agent).await?;
         match command {
-            Client::Monitor { cursor } => monitor::run(socket, format, &[], cursor.as_deref()).await,
             Client::Aggregate(AggregateCommand::Watch { .. }) => {
                 follow(socket, &request.path, format, |summary| Ok(Some(print::aggregate_line(&decode(summary)?)))).await
             }
             Client::State(StateCommand::Reset { namespace, .. }) => reset::run(socket, agent, namespace, format).await,
-            Client::State(StateCommand::Watch) => {
-                let kinds = [ActivityKind::State, ActivityKind::StateRemoved, ActivityKind::Lagged];
-                monitor::run(socket, format, &kinds, None).await
-            }
             Client::State(StateCommand::Rm { keys }) if keys.len() > 1 => remove(agent, keys, format).await,
             Client::State(StateCommand::Set { .. } | StateCommand::Rm { .. }) => {
                 print_reply(command, kv::write_state(agent, &request).await?, format)

@@ -39,7 +39,8 @@ pub(crate) struct HandleOptions {
     pub(crate) command: Vec<OsString>,
     /// Read several handlers from a TOML file.
     ///
-    /// Each is a table `[handlers.NAME]` with `filter` and a list `command`. It may override `timeout`, `max_age` and `queue`.
+    /// Each is a table `[handlers.NAME]` with `filter` and a list `command`. It may override `timeout`, `max_age`, `skip_late` and
+    /// `queue`.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["filter", "command", "cursor"])]
     pub(crate) file: Option<PathBuf>,
     /// Save the position in this file, and resume from it at the next start.
@@ -54,7 +55,11 @@ pub(crate) struct HandleOptions {
     /// Skip events that are older than this when their turn comes.
     #[arg(long, value_name = "TIME", value_parser = positive_duration)]
     pub(crate) max_age: Option<Duration>,
-    /// The number of events and queries that may wait for a handler. Further ones are dropped and logged.
+    /// Skip an event if a later one of the same sender has already run.
+    #[arg(long)]
+    pub(crate) skip_late: bool,
+    /// The number of events and queries that may wait for a handler. Further events wait in the agent, and further queries are
+    /// refused.
     #[arg(long, value_name = "N", default_value_t = 4096, value_parser = value_parser!(u32).range(1..=i64::from(MAX_QUEUE)))]
     pub(crate) queue: u32,
     /// Run even if the agent accepts plaintext gossip beyond loopback, or writes without a token on its --http address.

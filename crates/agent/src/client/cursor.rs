@@ -1,17 +1,27 @@
-//! A position in the agent's event stream, which `bruit monitor` and `bruit handle` save in order to resume after a restart.
+//! What `bruit monitor` and `bruit handle` save in order to resume after a restart: the events that they have seen, and a position
+//! in the stream of the agent's current process.
 //!
 //! The file has one line of JSON and one with its CRC-32C. It is replaced atomically, so the lock is on a second file.
 
+mod seen;
+
 use super::Failure;
+use super::follow::Followed;
 use crate::exit;
+use bruit_api::events::RecentEvent;
 use bruit_daemon::BAD_CONFIG;
+use seen::Seen;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt::Display;
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+
+/// The stream for a reader that records the events that it has seen. An agent of an earlier release ignores the parameter.
+pub(super) const REPLAY_STREAM: &str = "/v1/stream?replay=true";
 
 /// The lock is tried for a second, because a process that has just been killed still holds it for a moment.
 const LOCK_ATTEMPTS: u32 = 20;
@@ -24,9 +34,34 @@ pub(super) struct Cursor<S> {
     node: String,
     /// The id of the last record that was consumed.
     pub(super) after: Option<String>,
+    /// Absent in the files of earlier releases.
+    #[serde(default)]
+    pub(super) seen: SharedSeen,
     pub(super) state: S,
     #[serde(skip)]
     file: Option<CursorFile>,
+}
+
+/// The events that a cursor has passed, shared by the tasks that read and run them.
+#[derive(Clone, Default)]
+pub(super) struct SharedSeen(Arc<Mutex<Seen>>);
+
+impl SharedSeen {
+    pub(super) fn lock(&self) -> MutexGuard<'_, Seen> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Serialize for SharedSeen {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.lock().serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for SharedSeen {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<SharedSeen, D::Error> {
+        Seen::deserialize(deserializer).map(|seen| SharedSeen(Arc::new(Mutex::new(seen))))
+    }
 }
 
 struct CursorFile {
@@ -72,13 +107,20 @@ impl<S: Default + Serialize + DeserializeOwned> Cursor<S> {
         serde_json::from_str(json).ok().filter(|_| text == with_checksum(json))
     }
 
-    /// Ties the cursor to an agent. Another agent would take the position for one of its earlier runs, and repeat old events.
-    pub(super) fn bind(&mut self, node: &str) -> Result<(), Failure> {
+    /// Ties the cursor to an agent, whose events it records from now on if it is new. Another agent has other events and members.
+    pub(super) async fn bind(&mut self, agent: &Followed) -> Result<(), Failure> {
+        let info = agent.recognise().await?;
+        let node = info.name.as_str();
         if let Some(file) = self.file.as_ref().filter(|_| !self.node.is_empty() && self.node != node) {
             let why = format!("it belongs to the agent {:?}, not {node:?}; choose another file, or delete it", self.node);
             return Err(unusable(&file.path, why));
         }
         self.node = node.into();
+        if !self.seen.lock().has_begun() {
+            // The cursor of an earlier release has not read the events after its position.
+            let earlier: Vec<RecentEvent> = if self.after.is_none() { agent.get("/v1/events").await? } else { Vec::new() };
+            self.seen.lock().begin(info.started_ms + info.uptime_ms, &earlier);
+        }
         Ok(())
     }
 

@@ -13,8 +13,9 @@ mod worker;
 
 use super::Failure;
 use super::cursor::{Cursor, Durability};
+use super::follow::{RETRY_INTERVAL, is_transient};
 use super::print::sanitize;
-use super::process::{GRACE_PERIOD, stop_signal};
+use super::process::{GRACE_PERIOD, stop_signal, watchdog};
 use crate::cli::{Format, HandleOptions};
 use agent::{Agent, Requirements};
 use config::Handler;
@@ -46,6 +47,7 @@ pub(super) async fn run(options: &HandleOptions, agent: Option<&str>, format: Fo
         let cursor = Cursor::open(handler.cursor.as_deref()).await?;
         handlers.push((Arc::new(handler), cursor));
     }
+    watchdog::start();
     let requirements = Requirements {
         authentication: !options.allow_unauthenticated,
         full_membership: handlers.iter().any(|(handler, _)| handler.tracks_members() || !handler.filter.queries.is_empty()),
@@ -75,7 +77,12 @@ impl Tasks {
         agent: &Arc<Agent>,
         format: Format,
     ) -> Result<(), Failure> {
-        cursor.bind(&agent.name)?;
+        while let Err(failure) = cursor.bind(&agent.followed).await {
+            if !is_transient(&failure) {
+                return Err(failure);
+            }
+            tokio::time::sleep(RETRY_INTERVAL).await;
+        }
         if let Some(event) = cursor.state.running.take() {
             handler.log(format_args!("{event}: the previous process ended during this run, which is not repeated"));
         }
@@ -83,7 +90,8 @@ impl Tasks {
         let position = watch::Sender::new(cursor.after.clone());
         let read_position = position.subscribe();
         if handler.tracks_members() || !handler.filter.users.is_empty() {
-            let reader = events::Reader::new(Arc::clone(&handler), Arc::clone(agent), queue.clone(), position);
+            let output = events::Output { queue: queue.clone(), position, seen: cursor.seen.clone() };
+            let reader = events::Reader::new(Arc::clone(&handler), Arc::clone(agent), output);
             let stream = reader.connect().await?;
             cursor.after.clone_from(&read_position.borrow());
             self.readers.spawn(reader.run(stream));

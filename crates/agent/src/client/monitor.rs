@@ -1,29 +1,28 @@
 //! `bruit monitor` and `bruit state watch`: print the agent's event stream.
 
-use super::cursor::{Cursor, Durability};
-use super::http::{EventStream, Socket};
-use super::{AGENT_STOPPED, Failure, Request, activity, find, print, write_line};
+use super::cursor::{Cursor, Durability, REPLAY_STREAM};
+use super::follow::Followed;
+use super::http::EventStream;
+use super::{AGENT_STOPPED, Failure, activity, print, write_line};
 use crate::cli::Output;
 use crate::exit;
 use bruit_api::activity::ActivityKind;
-use bruit_api::process::Info;
 use std::path::Path;
 use std::process::ExitCode;
 
 /// Prints events of the given kinds, or all if `kinds` is empty, until the agent stops or standard output is closed.
 pub(super) async fn run(
-    socket: Socket,
+    agent: &Followed,
     format: Output,
     kinds: &[ActivityKind],
     cursor_path: Option<&Path>,
 ) -> Result<ExitCode, Failure> {
-    let endpoint = socket.endpoint().to_owned();
     let mut cursor = Cursor::open(cursor_path).await?;
     if cursor_path.is_some() {
-        let info: Info = find::agent(Some(&endpoint)).await?.request(&Request::get("/v1/info")).await?.decode()?;
-        cursor.bind(&info.name)?;
+        cursor.bind(agent).await?;
     }
-    let mut events = socket.stream("/v1/stream", cursor.after.as_deref()).await?;
+    let path = if cursor_path.is_some() { REPLAY_STREAM } else { "/v1/stream" };
+    let mut events = agent.stream(path, cursor.after.as_deref()).await?;
     let mut resumed_after: Option<String> = None;
     loop {
         // The agent closes a connection whose reader stalls. The next one resumes there, and reports a gap as `lagged`.
@@ -31,21 +30,21 @@ pub(super) async fn run(
             Err(failure) if failure.code == exit::UNREACHABLE => failure,
             // The token was revoked, but its file holds another one.
             Err(failure) if failure.code == exit::DENIED && !failure.is_permanent => {
-                events = resume(&endpoint, cursor.after.as_deref()).await?;
+                events = agent.stream(path, cursor.after.as_deref()).await?;
                 continue;
             }
             outcome => return outcome,
         };
         let Some(id) = events.last_id.take().filter(|id| Some(id) != resumed_after.as_ref()) else { return Err(broken) };
-        let resumed =
-            resume(&endpoint, Some(&id)).await.map_err(|failure| if failure.is_permanent { failure } else { broken })?;
-        (events, resumed_after) = (resumed, Some(id));
+        let resume = async {
+            if cursor_path.is_some() {
+                agent.recognise().await?;
+            }
+            agent.stream(path, Some(&id)).await
+        };
+        events = resume.await.map_err(|failure| if failure.is_permanent { failure } else { broken })?;
+        resumed_after = Some(id);
     }
-}
-
-/// Reopens the event stream after an id.
-async fn resume(endpoint: &str, id: Option<&str>) -> Result<EventStream, Failure> {
-    find::agent(Some(endpoint)).await?.stream("/v1/stream", id).await
 }
 
 /// The cursor is saved after each line, so that a line that could not be written is printed by the next run.
@@ -58,11 +57,18 @@ async fn print_events(
     while let Some(message) = events.next_message().await? {
         if let Some(event) = message {
             let activity = activity(&event);
-            if kinds.is_empty() || kinds.contains(&activity.kind) {
+            let is_recorded = activity.kind == ActivityKind::Event && cursor.seen.lock().has_begun();
+            let is_new = !is_recorded || cursor.seen.lock().is_new(&activity);
+            if is_new && (kinds.is_empty() || kinds.contains(&activity.kind)) {
                 let line = if format == Output::Text { print::stream_line(&activity) } else { event.to_string() };
                 if write_line(&line)?.is_break() {
                     return Ok(ExitCode::SUCCESS);
                 }
+            }
+            if is_new && is_recorded {
+                let mut seen = cursor.seen.lock();
+                seen.handle(&activity);
+                seen.shrink(u64::MAX);
             }
         }
         if events.last_id.is_some() {

@@ -84,7 +84,8 @@ pub(super) fn stream_line(event: &Activity) -> String {
     match kind {
         Kind::Event => {
             let payload = event.payload.as_deref().unwrap_or(or_empty(&event.payload_base64));
-            format!("event {name} from {}: {}", or_empty(&event.from), sanitize(payload))
+            let late = if event.late == Some(true) { " (late)" } else { "" };
+            format!("event {name} from {}{late}: {}", or_empty(&event.from), sanitize(payload))
         }
         Kind::Infection => format!("infection {} {}", or_empty(&event.id), plain(&event.state)),
         Kind::State if event.namespace.is_some() => format!("state {key}={value} by {node}"),

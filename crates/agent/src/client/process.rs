@@ -1,10 +1,15 @@
 //! Runs the commands of `bruit watch` and `bruit handle`.
 //!
-//! A command runs without a shell, in a process group of its own. A run is over when that process exits. Processes that it leaves
+//! A command runs in a process group of its own, and without a shell unless it is a script without `#!`.
+//! A run is over when that process exits. Processes that it leaves
 //! behind keep running, because starting a service is a common thing to do, but nothing waits for them.
+
+pub(super) mod program;
+pub(super) mod watchdog;
 
 use super::{Failure, credentials};
 use crate::exit;
+use rustix::io::Errno;
 use rustix::process::{Pid, Signal, kill_process_group, test_kill_process_group};
 use std::ffi::OsString;
 use std::fmt;
@@ -20,6 +25,7 @@ use tokio::signal::unix::{self, SignalKind};
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 
+const SHELL: &str = "/bin/sh";
 /// How long a process group has between SIGTERM and SIGKILL.
 pub(super) const GRACE_PERIOD: Duration = Duration::from_secs(2);
 /// The interval at which a terminated process group is checked for remaining processes.
@@ -65,6 +71,10 @@ impl Invocation<'_> {
             Ok(spawned) => spawned,
             Err(error) => return (Outcome::Error(error), Captured::default()),
         };
+        let group = group_of(&child);
+        if let Some(group) = group {
+            watchdog::guard(group);
+        }
         let stdin = child.stdin.take();
         let feed = async {
             if let Some(mut stdin) = stdin {
@@ -81,12 +91,28 @@ impl Invocation<'_> {
             outcome = self.supervise(&mut child, cancel) => outcome,
             never = async { tokio::join!(feed, read); pending().await } => never,
         };
+        if let Some(group) = group {
+            watchdog::release(group);
+        }
         (outcome, capture.map(Capture::finish).unwrap_or_default())
     }
 
     fn spawn(&self) -> io::Result<(Child, Option<Capture>)> {
         let mut command = Command::new(&self.command[0]);
-        command.args(&self.command[1..]).envs(self.environment.iter().cloned());
+        command.args(&self.command[1..]);
+        match self.spawn_as(command) {
+            Err(error) if error.raw_os_error() == Some(Errno::NOEXEC.raw_os_error()) => {
+                // The shell reads such a file itself. The arguments remain data.
+                let mut shell = Command::new(SHELL);
+                shell.args(["-c", r#"exec "$0" "$@""#]).args(self.command);
+                self.spawn_as(shell)
+            }
+            spawned => spawned,
+        }
+    }
+
+    fn spawn_as(&self, mut command: Command) -> io::Result<(Child, Option<Capture>)> {
+        command.envs(self.environment.iter().cloned());
         // Both lead to the agent's key.
         command.env_remove("BRUIT_KEY_FILE").env_remove("BRUIT_CONFIG");
         // A command that prints its environment must not reveal the token.
@@ -112,9 +138,14 @@ impl Invocation<'_> {
     }
 }
 
+/// Returns the process group of a child that has not been awaited.
+fn group_of(child: &Child) -> Option<Pid> {
+    child.id().and_then(|id| Pid::from_raw(id as i32))
+}
+
 /// Sends SIGTERM to the child's process group, and SIGKILL if any of it remains after [`GRACE_PERIOD`].
 async fn terminate(child: &mut Child) {
-    let Some(group) = child.id().and_then(|id| Pid::from_raw(id as i32)) else { return };
+    let Some(group) = group_of(child) else { return };
     _ = kill_process_group(group, Signal::TERM);
     // A process that is stopped, for example because it read from the terminal, handles the signal only when it continues.
     _ = kill_process_group(group, Signal::CONT);

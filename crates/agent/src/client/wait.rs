@@ -3,6 +3,7 @@
 mod condition;
 
 use super::Failure;
+use super::follow::{Followed, RETRY_INTERVAL, is_absent};
 use super::print::sanitize;
 use crate::cli::{Format, WaitOptions};
 use crate::exit;
@@ -14,8 +15,6 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 use tokio::time::{sleep, timeout};
 
-/// The pause between two passes over the conditions.
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The timeout of one check. A retry uses a new connection, so a dead connection cannot use up the whole wait.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 const NO_RESPONSE: &str = "no response from the agent";
@@ -37,7 +36,7 @@ pub(super) async fn run(options: &WaitOptions, agent: Option<&str>, format: Form
     let start = Instant::now();
     let unchecked = |condition| Check { condition, latest: Observation::unmet(NO_RESPONSE) };
     let mut checks: Vec<Check<'_>> = Condition::all(options).into_iter().map(unchecked).collect();
-    let met = timeout(options.timeout, poll(&mut checks, agent)).await.ok().transpose()?.is_some();
+    let met = timeout(options.timeout, poll(&mut checks, &Followed::new(agent))).await.ok().transpose()?.is_some();
     match format {
         Format::Json => {
             let conditions: Vec<_> = checks.iter().map(Check::to_json).collect();
@@ -57,16 +56,14 @@ pub(super) async fn run(options: &WaitOptions, agent: Option<&str>, format: Form
 ///
 /// A condition that was met is checked again in each pass, because it may no longer hold. Conditions after an unmet one are also
 /// checked, so that a permanent error in any of them is returned immediately.
-async fn poll(checks: &mut [Check<'_>], agent: Option<&str>) -> Result<(), Failure> {
+async fn poll(checks: &mut [Check<'_>], agent: &Followed) -> Result<(), Failure> {
     let spinner = spinner();
     loop {
         for i in 0..checks.len() {
             spinner.set_message(describe_unmet(checks));
             checks[i].latest = match timeout(CHECK_TIMEOUT, checks[i].condition.observe(agent)).await {
                 Ok(Ok(observation)) => observation,
-                Ok(Err(failure)) if [exit::UNREACHABLE, exit::TIMEOUT].contains(&failure.code) => {
-                    Observation::unmet(failure.text)
-                }
+                Ok(Err(failure)) if is_absent(&failure) => Observation::unmet(failure.text),
                 Ok(Err(failure)) => return Err(failure),
                 Err(_) => Observation::unmet(NO_RESPONSE),
             };
@@ -74,7 +71,7 @@ async fn poll(checks: &mut [Check<'_>], agent: Option<&str>) -> Result<(), Failu
                 return Ok(());
             }
         }
-        sleep(POLL_INTERVAL).await;
+        sleep(RETRY_INTERVAL).await;
     }
 }
 
@@ -91,6 +88,6 @@ fn spinner() -> ProgressBar {
     }
     let style = ProgressStyle::with_template("{spinner} {elapsed} waiting for {wide_msg}").expect("a valid template");
     let spinner = ProgressBar::new_spinner().with_style(style).with_finish(ProgressFinish::AndClear);
-    spinner.enable_steady_tick(POLL_INTERVAL);
+    spinner.enable_steady_tick(RETRY_INTERVAL);
     spinner
 }

@@ -8,8 +8,9 @@ mod keys;
 mod scheduler;
 mod session;
 
+use super::follow::{Followed, RETRY_INTERVAL};
 use super::print::sanitize;
-use super::process::{Invocation, Outcome, stop_signal};
+use super::process::{Invocation, Outcome, program, stop_signal, watchdog};
 use super::{Failure, members};
 use crate::cli::{WatchCommand, WatchOptions};
 use crate::exit;
@@ -26,8 +27,6 @@ use std::time::{Duration, Instant};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-/// The pause before the source connects again, or checks again whether the agent has synced.
-const RECONNECT_INTERVAL: Duration = Duration::from_millis(250);
 /// How long a source collects changes before it builds a snapshot. This bounds the work that a burst of changes causes.
 const COALESCE_INTERVAL: Duration = Duration::from_millis(50);
 /// The longest time between two requests of a source. Some changes have no event, such as that of the agent's sync state.
@@ -64,6 +63,9 @@ pub(super) async fn run(command: &WatchCommand, agent: Option<&str>) -> Result<E
         WatchCommand::Service { name, options } => (Source::Cluster(cluster::Source::service(name)), options),
         WatchCommand::Kv { prefix, options } => (Source::Keys(keys::Source::new(prefix)), options),
     };
+    let unusable = |why| Failure::new(BAD_CONFIG, format!("bruit: cannot run {}: {why}", options.command[0].display()));
+    program::check(&options.command).map_err(unusable)?;
+    watchdog::start();
     let stop = stop_signal()?;
     let (latest, snapshots) = watch::channel(None);
     let publisher = Publisher { latest, problem: None, withdrawn: None, has_published: false };
@@ -75,10 +77,10 @@ pub(super) async fn run(command: &WatchCommand, agent: Option<&str>) -> Result<E
 
 /// Follows the agent through restarts. After the first snapshot, it fails only if access is refused.
 async fn follow(mut source: Source<'_>, agent: Option<&str>, mut publisher: Publisher) -> Result<Infallible, Failure> {
-    let mut name = None;
+    let agent = Followed::new(agent);
     loop {
         let Err(failure) = async {
-            let session = Session::open(agent, &mut name).await?;
+            let session = Session::open(&agent).await?;
             match &mut source {
                 Source::Cluster(source) => source.follow(&session, &mut publisher).await,
                 Source::Keys(source) => source.follow(&session, &mut publisher).await,
@@ -90,7 +92,7 @@ async fn follow(mut source: Source<'_>, agent: Option<&str>, mut publisher: Publ
             return Err(failure);
         }
         publisher.withdraw(failure.text);
-        sleep(RECONNECT_INTERVAL).await;
+        sleep(RETRY_INTERVAL).await;
     }
 }
 

@@ -1,5 +1,6 @@
 //! `bruit handle`, and the cursor of `bruit monitor`.
 
+mod commands;
 mod isolation;
 mod members;
 mod queries;
@@ -92,7 +93,6 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // SIGKILL would leave the running commands behind.
         if matches!(self.child.try_wait(), Ok(None)) {
             self.signal("-TERM");
             self.signal("-CONT");

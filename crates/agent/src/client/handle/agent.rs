@@ -1,8 +1,8 @@
-//! The agent that the handlers follow: reconnection, and the conditions under which they may run.
+//! The agent that the handlers follow, and the conditions under which they may run.
 
-use crate::client::http::Socket;
+use crate::client::Failure;
+use crate::client::follow::{Followed, is_transient_at_first, retry};
 use crate::client::print::sanitize;
-use crate::client::{Failure, Request, find};
 use crate::exit;
 use bruit_api::encryption::EncryptMode;
 use bruit_api::membership::MembershipMode;
@@ -10,14 +10,8 @@ use bruit_api::process::Info;
 use bruit_api::query::Claim;
 use bruit_api::tags::Tags;
 use bruit_daemon::BAD_CONFIG;
-use serde::de::DeserializeOwned;
 use std::net::SocketAddr;
-use std::time::Duration;
 use tokio::sync::watch;
-use tokio::time::sleep;
-
-/// The pause between two attempts to connect. It is short, because queries find no handler in the meantime.
-pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// What the handlers require of the agent.
 #[derive(Clone, Copy)]
@@ -26,11 +20,9 @@ pub(super) struct Requirements {
     pub(super) full_membership: bool,
 }
 
-/// The agent that was found at the start. Agents that start later on this machine do not change the choice.
 pub(super) struct Agent {
     pub(super) name: String,
-    /// The socket path or address.
-    pub(super) endpoint: String,
+    pub(super) followed: Followed,
     requirements: Requirements,
     /// The description at the last check.
     info: watch::Sender<Info>,
@@ -39,32 +31,16 @@ pub(super) struct Agent {
 impl Agent {
     /// Waits until the agent is running, and checks the requirements.
     pub(super) async fn connect(which: Option<&str>, requirements: Requirements) -> Result<Agent, Failure> {
-        let attempt = || async move {
-            let socket = find::agent(which).await?;
-            let endpoint = socket.endpoint().to_owned();
-            let info: Info = socket.request(&Request::get("/v1/info")).await?.decode()?;
-            requirements.check(&info)?;
-            Ok(Agent { name: info.name.clone(), endpoint, requirements, info: watch::Sender::new(info) })
-        };
+        let followed = Followed::new(which);
         let log = |problem: &str| eprintln!("bruit: waiting for the agent: {}", sanitize(problem));
-        retry(attempt, |failure| is_transient(failure) && failure.code != exit::DENIED, log).await
-    }
-
-    pub(super) async fn socket(&self) -> Result<Socket, Failure> {
-        find::agent(Some(&self.endpoint)).await
-    }
-
-    pub(super) async fn request<T: DeserializeOwned>(&self, request: &Request) -> Result<T, Failure> {
-        self.socket().await?.request(request).await?.decode()
+        let info = retry(|| followed.recognise(), is_transient_at_first, log).await?;
+        requirements.check(&info)?;
+        Ok(Agent { name: info.name.clone(), followed, requirements, info: watch::Sender::new(info) })
     }
 
     /// Checks the requirements again, because a restart or a reload may have changed the agent's settings.
     pub(super) async fn check(&self) -> Result<Info, Failure> {
-        let info: Info = self.request(&Request::get("/v1/info")).await?;
-        if info.name != self.name {
-            let text = format!("the agent at {} is now {:?} instead of {:?}", self.endpoint, info.name, self.name);
-            return Err(Failure::new(exit::CONFLICT, text));
-        }
+        let info = self.followed.recognise().await?;
         self.requirements.check(&info)?;
         self.info.send_replace(info.clone());
         Ok(info)
@@ -80,32 +56,6 @@ impl Agent {
     /// Returns the agent's tags at the last check.
     pub(super) fn tags(&self) -> Tags {
         self.info.borrow().tags.clone()
-    }
-}
-
-/// Returns whether a failure may pass by itself. A starting agent denies access until it has set the mode of its socket.
-pub(super) fn is_transient(failure: &Failure) -> bool {
-    !failure.is_permanent && [exit::UNREACHABLE, exit::TIMEOUT, exit::FAILED, exit::DENIED].contains(&failure.code)
-}
-
-/// Repeats `attempt` while it fails in a way that `should_retry` accepts. Each new problem is passed to `log`.
-pub(super) async fn retry<T, F: Future<Output = Result<T, Failure>>>(
-    attempt: impl Fn() -> F,
-    should_retry: fn(&Failure) -> bool,
-    log: impl Fn(&str),
-) -> Result<T, Failure> {
-    let mut logged = String::new();
-    loop {
-        match attempt().await {
-            Err(failure) if should_retry(&failure) => {
-                if failure.text != logged {
-                    log(&failure.text);
-                    logged = failure.text;
-                }
-            }
-            outcome => return outcome,
-        }
-        sleep(RETRY_INTERVAL).await;
     }
 }
 

@@ -3,12 +3,12 @@
 use crate::cli::{EventFilter, HandleOptions, MAX_QUEUE, positive_duration};
 use crate::client::Failure;
 use crate::client::print::sanitize;
+use crate::client::process::program;
 use bruit_daemon::BAD_CONFIG;
 use serde::Deserialize;
 use std::collections::BTreeMap;
-use std::ffi::{OsStr, OsString};
+use std::ffi::OsString;
 use std::fmt::Display;
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -24,6 +24,7 @@ pub(super) struct Handler {
     pub(super) command: Vec<OsString>,
     pub(super) timeout: Duration,
     pub(super) max_age: Option<Duration>,
+    pub(super) skips_late: bool,
     /// The capacity of the queue.
     pub(super) queue: usize,
     pub(super) cursor: Option<PathBuf>,
@@ -31,8 +32,17 @@ pub(super) struct Handler {
 
 impl Handler {
     fn new(name: &str, filter: EventFilter, command: Vec<OsString>, options: &HandleOptions) -> Handler {
-        let HandleOptions { timeout, max_age, queue, .. } = *options;
-        Handler { name: name.into(), filter, command, timeout, max_age, queue: queue as usize, cursor: options.cursor.clone() }
+        let HandleOptions { timeout, max_age, skip_late: skips_late, queue, .. } = *options;
+        Handler {
+            name: name.into(),
+            filter,
+            command,
+            timeout,
+            max_age,
+            skips_late,
+            queue: queue as usize,
+            cursor: options.cursor.clone(),
+        }
     }
 
     pub(super) fn tracks_members(&self) -> bool {
@@ -59,6 +69,7 @@ struct Entry {
     command: Arguments,
     timeout: Option<String>,
     max_age: Option<String>,
+    skip_late: Option<bool>,
     queue: Option<u32>,
 }
 
@@ -71,7 +82,7 @@ enum Arguments {
 pub(super) fn handlers(options: &HandleOptions) -> Result<Vec<Handler>, Failure> {
     let Some(path) = &options.file else {
         let filter = options.filter.clone().expect("required without --file");
-        check_program(&options.command).map_err(|why| Failure::new(BAD_CONFIG, format!("bruit: {why}")))?;
+        program::check(&options.command).map_err(|why| Failure::new(BAD_CONFIG, format!("bruit: {why}")))?;
         return Ok(vec![Handler::new(&filter.text.clone(), filter, options.command.clone(), options)]);
     };
     let unusable = |path: &Path, why: String| Failure::new(BAD_CONFIG, format!("bruit: cannot use {}: {why}", path.display()));
@@ -103,13 +114,14 @@ fn from_entry(name: &str, entry: Entry, options: &HandleOptions) -> Result<Handl
     }
     let Arguments::List(arguments) = entry.command;
     let mut handler = Handler::new(name, entry.filter.parse()?, arguments.into_iter().map(OsString::from).collect(), options);
-    check_program(&handler.command)?;
+    program::check(&handler.command)?;
     if let Some(text) = entry.timeout {
         handler.timeout = positive_duration(&text).map_err(|why| format!("timeout: {why}"))?;
     }
     if let Some(text) = entry.max_age {
         handler.max_age = Some(positive_duration(&text).map_err(|why| format!("max_age: {why}"))?);
     }
+    handler.skips_late = entry.skip_late.unwrap_or(handler.skips_late);
     match entry.queue {
         Some(queue @ 1..=MAX_QUEUE) => handler.queue = queue as usize,
         Some(queue) => return Err(format!("queue is {queue}, but must be 1 to {MAX_QUEUE}")),
@@ -117,25 +129,4 @@ fn from_entry(name: &str, entry: Entry, options: &HandleOptions) -> Result<Handl
     }
     handler.cursor = options.cursor_dir.as_ref().map(|directory| directory.join(format!("{name}.cursor")));
     Ok(handler)
-}
-
-/// Checks that the program exists. An event is never repeated, so a typing error would otherwise use events up.
-fn check_program(command: &[OsString]) -> Result<(), String> {
-    let program: &OsStr = command.first().ok_or("the command is empty")?;
-    let is_executable = |path: &Path| path.metadata().is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0);
-    let (is_found, problem) = if program.as_encoded_bytes().contains(&b'/') {
-        (is_executable(Path::new(program)), "is not an executable file")
-    } else {
-        let path = std::env::var_os("PATH").unwrap_or_else(|| "/bin:/usr/bin".into());
-        (std::env::split_paths(&path).any(|directory| is_executable(&directory.join(program))), "is not in PATH")
-    };
-    if is_found {
-        return Ok(());
-    }
-    let hint = if program.as_encoded_bytes().contains(&b' ') {
-        ": a command runs without a shell, so separate its arguments"
-    } else {
-        ""
-    };
-    Err(format!("the program {program:?} {problem}{hint}"))
 }

@@ -1,11 +1,13 @@
-//! Reads the agent's event stream into a handler's queue.
+//! Reads the agent's event stream into a handler's queue, no faster than the queue has room.
 
-use super::agent::{Agent, RETRY_INTERVAL, is_transient, retry};
+use super::agent::Agent;
 use super::config::Handler;
 use super::members::{Entry, Snapshot};
-use super::worker::{Job, Record, origin};
+use super::worker::{Job, Record};
+use crate::client::cursor::{REPLAY_STREAM, SharedSeen};
+use crate::client::follow::{RETRY_INTERVAL, is_transient, retry};
 use crate::client::http::{EventStream, STREAM_READ_TIMEOUT};
-use crate::client::{AGENT_STOPPED, Failure, HEALTH_PATH, Request, activity};
+use crate::client::{AGENT_STOPPED, Failure, HEALTH_PATH, activity};
 use crate::exit;
 use bruit_api::activity::{Activity, ActivityKind as Kind};
 use bruit_api::health::Health;
@@ -25,12 +27,19 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// whose seed it is, and members contact a seed once a minute.
 const REJOIN_TIMEOUT: Duration = Duration::from_secs(120);
 
+/// What a reader shares with its worker.
+pub(super) struct Output {
+    pub(super) queue: mpsc::Sender<Job>,
+    /// The id of the last record that was queued or passed over.
+    pub(super) position: watch::Sender<Option<String>>,
+    /// The reader adds the events that the filter does not select, and the worker the others.
+    pub(super) seen: SharedSeen,
+}
+
 pub(super) struct Reader {
     handler: Arc<Handler>,
     agent: Arc<Agent>,
-    queue: mpsc::Sender<Job>,
-    /// The id of the last record that was queued or passed over.
-    position: watch::Sender<Option<String>>,
+    output: Output,
     /// The member counts and the agent's tags at the last snapshot. `None` if another snapshot is needed in any case.
     last_summary: Option<(MemberCounts, Tags)>,
     /// A snapshot and a later id of the stream. It is queued behind the records up to that id, which could otherwise undo it.
@@ -40,25 +49,20 @@ pub(super) struct Reader {
 }
 
 impl Reader {
-    pub(super) fn new(
-        handler: Arc<Handler>,
-        agent: Arc<Agent>,
-        queue: mpsc::Sender<Job>,
-        position: watch::Sender<Option<String>>,
-    ) -> Reader {
-        Reader { handler, agent, queue, position, last_summary: None, pending: None, queued: Weak::new() }
+    pub(super) fn new(handler: Arc<Handler>, agent: Arc<Agent>, output: Output) -> Reader {
+        Reader { handler, agent, output, last_summary: None, pending: None, queued: Weak::new() }
     }
 
     /// Opens the stream at the position, which is set to the present if there is none. Waits while the agent is down.
     pub(super) async fn connect(&self) -> Result<EventStream, Failure> {
         let attempt = || async move {
             self.agent.check().await?;
-            let after = self.position.borrow().clone();
+            let after = self.output.position.borrow().clone();
             if after.is_some() {
-                return self.agent.socket().await?.stream("/v1/stream", after.as_deref()).await;
+                return self.agent.followed.stream(REPLAY_STREAM, after.as_deref()).await;
             }
             let (stream, id) = self.open_at_end().await?;
-            self.position.send_replace(Some(id));
+            self.output.position.send_replace(Some(id));
             Ok(stream)
         };
         retry(attempt, is_transient, |problem| self.handler.log(format_args!("waiting for the agent: {problem}"))).await
@@ -66,7 +70,7 @@ impl Reader {
 
     /// Opens a stream of future records, and returns it with the id of the newest record.
     async fn open_at_end(&self) -> Result<(EventStream, String), Failure> {
-        let mut stream = self.agent.socket().await?.stream("/v1/stream", None).await?;
+        let mut stream = self.agent.followed.stream(REPLAY_STREAM, None).await?;
         stream.next_message().await?;
         let id = stream.last_id.clone().ok_or_else(stopped)?;
         Ok((stream, id))
@@ -91,13 +95,13 @@ impl Reader {
             tokio::select! {
                 message = stream.next_message() => {
                     let event = message?.ok_or_else(stopped)?;
-                    last_message = Instant::now();
                     if let Some(id) = stream.last_id.take() {
                         if let Some(event) = event {
-                            self.on_record(&id, activity(&event));
+                            self.on_record(&id, activity(&event)).await;
                         }
-                        self.position.send_replace(Some(id));
+                        self.output.position.send_replace(Some(id));
                     }
+                    last_message = Instant::now();
                 }
                 _ = poll.tick(), if self.handler.tracks_members() => {
                     // A stopping agent refuses requests while the stream still holds its last events.
@@ -113,29 +117,28 @@ impl Reader {
         }
     }
 
-    fn on_record(&mut self, id: &str, activity: Activity) {
+    async fn on_record(&mut self, id: &str, activity: Activity) {
         let received_ms = activity.at_ms.as_ref().and_then(serde_json::Number::as_f64).unwrap_or_default() as u64;
         let (record, missed) = (Record { id: id.into(), received_ms }, activity.missed.unwrap_or_default());
+        let is_repeated = activity.kind == Kind::Event && !self.output.seen.lock().is_new(&activity);
         match activity.kind {
+            Kind::Event if is_repeated => {}
             Kind::Event if activity.name.as_ref().is_some_and(|name| self.handler.filter.users.contains(name)) => {
-                let (name, origin) = (activity.name.clone().unwrap_or_default(), origin(&activity));
-                if self.queue.try_send(Job::User(record, Box::new(activity))).is_err() {
-                    let capacity = self.handler.queue;
-                    self.handler.log(format_args!("user:{name}{origin}: dropped, because the queue of {capacity} is full"));
-                }
+                self.enqueue(Job::User(record, Box::new(activity))).await;
             }
+            Kind::Event => self.output.seen.lock().pass(&activity),
             Kind::Up | Kind::Dead | Kind::Left | Kind::Changed if self.handler.tracks_members() => {
                 if let Some(member) = activity.member {
-                    self.on_member(record, member);
+                    self.on_member(record, member).await;
                 }
             }
             Kind::Lagged if activity.restarted == Some(true) => {
-                self.handler.log("gap: the agent has restarted; any events that its previous run had not passed on are lost");
+                self.handler.log("gap: the agent has restarted; events that had not been read are lost unless a peer has them");
             }
             Kind::Lagged => {
                 self.last_summary = None;
                 self.handler.log(format_args!(
-                    "gap: {missed} records are no longer in the agent's buffer; any events among them are lost"
+                    "gap: {missed} records are no longer in the agent's buffer; any events among them have left its window and are lost"
                 ));
             }
             Kind::Missed => self.handler.log(format_args!("gap: {missed} events never reached the agent")),
@@ -143,16 +146,18 @@ impl Reader {
         }
     }
 
-    fn on_member(&mut self, record: Record, member: Member) {
-        let name = member.name.clone();
+    async fn on_member(&mut self, record: Record, member: Member) {
         self.last_summary = None;
         if let Some((snapshot, _)) = &mut self.pending {
-            snapshot.outdated.insert(name.clone());
+            snapshot.outdated.insert(member.name.clone());
         }
-        if self.queue.try_send(Job::Member(record, member.into())).is_err() {
-            let capacity = self.handler.queue;
-            self.handler
-                .log(format_args!("change of {name}: dropped, because the queue of {capacity} is full; its net effect follows"));
+        self.enqueue(Job::Member(record, member.into())).await;
+    }
+
+    /// Waits for room in the queue. If the worker has stopped, this never returns, so that the position does not pass the job.
+    async fn enqueue(&self, job: Job) {
+        if self.output.queue.send(job).await.is_err() {
+            std::future::pending::<()>().await;
         }
     }
 
@@ -169,9 +174,9 @@ impl Reader {
         {
             return Ok(());
         }
-        let health: Health = self.agent.request(&Request::get(HEALTH_PATH)).await?;
+        let health: Health = self.agent.followed.get(HEALTH_PATH).await?;
         let is_complete = (has_peers && health.synced == Some(true)) || uptime >= REJOIN_TIMEOUT;
-        let members: Vec<Member> = self.agent.request(&Request::get("/v1/members")).await?;
+        let members: Vec<Member> = self.agent.followed.get("/v1/members").await?;
         let (_, newest) = self.open_at_end().await?;
         let members = members.into_iter().map(|member| (member.name.clone(), Entry::from(member))).collect();
         self.pending = Some((Snapshot { members, outdated: BTreeSet::new(), is_settled, is_complete }, newest));
@@ -181,11 +186,11 @@ impl Reader {
 
     /// Queues the pending snapshot once the stream has caught up with it.
     fn queue_snapshot(&mut self) {
-        let has_caught_up = |id: &str| self.position.borrow().as_deref().and_then(|position| has_reached(position, id));
+        let has_caught_up = |id: &str| self.output.position.borrow().as_deref().and_then(|position| has_reached(position, id));
         let Some((snapshot, _)) = self.pending.take_if(|(_, id)| has_caught_up(id) == Some(true)) else { return };
         let snapshot = Arc::new(snapshot);
         self.queued = Arc::downgrade(&snapshot);
-        if self.queue.try_send(Job::Snapshot(snapshot)).is_err() {
+        if self.output.queue.try_send(Job::Snapshot(snapshot)).is_err() {
             self.last_summary = None;
         }
     }

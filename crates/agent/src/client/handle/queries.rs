@@ -1,8 +1,9 @@
 //! Receives a handler's queries, and claims and answers them.
 
-use super::agent::{Agent, RETRY_INTERVAL, is_transient, retry};
+use super::agent::Agent;
 use super::config::Handler;
 use super::worker::Job;
+use crate::client::follow::{RETRY_INTERVAL, is_transient, is_transient_at_first, retry};
 use crate::client::http::{Connection, EventStream, decode};
 use crate::client::process::{Captured, Outcome};
 use crate::client::{AGENT_STOPPED, Failure, Request};
@@ -20,14 +21,13 @@ pub(super) async fn register(handler: &Handler, agent: &Agent) -> Result<EventSt
     let attempt = || async move {
         agent.check().await?;
         let request = Request::with_body("POST", "/v1/query-handlers", &NewHandler { names: handler.filter.queries.listed() });
-        let mut stream = agent.socket().await?.request_stream(&request, None).await?;
+        let mut stream = agent.followed.socket().await?.request_stream(&request, None).await?;
         // The first event is `ready`.
         stream.next().await?.ok_or_else(|| Failure::new(exit::UNREACHABLE, AGENT_STOPPED))?;
         Ok(stream)
     };
     // A read-only listener will never accept the registration.
-    let should_retry = |failure: &Failure| is_transient(failure) && failure.code != exit::DENIED;
-    retry(attempt, should_retry, |problem| handler.log(format_args!("waiting to register for queries: {problem}"))).await
+    retry(attempt, is_transient_at_first, |problem| handler.log(format_args!("waiting to register for queries: {problem}"))).await
 }
 
 /// Queues the handler's queries, and registers again whenever the stream ends.
@@ -47,7 +47,10 @@ pub(super) async fn receive(
             {
                 handler.log(format_args!("query:{}: refused, because the queue of {} is full", query.name, handler.queue));
                 // If this fails, the asking node reports this member as silent.
-                _ = agent.request::<Answered>(&answer_request(&query, &Answer { busy: true, ..Answer::default() })).await;
+                _ = agent
+                    .followed
+                    .request::<Answered>(&answer_request(&query, &Answer { busy: true, ..Answer::default() }))
+                    .await;
             }
         }
         drop(stream);
@@ -68,7 +71,7 @@ pub(super) struct Claimed {
 }
 
 pub(super) async fn claim(agent: &Agent, query: &IncomingQuery) -> Result<Claimed, Failure> {
-    let mut connection = agent.socket().await?.into_connection().await?;
+    let mut connection = agent.followed.socket().await?.into_connection().await?;
     // Counting from before the request means that no delay can extend the deadline.
     let sent = Instant::now();
     let claim: Claim = connection.request(&Request::new("POST", format!("/v1/queries/{}/claim", query.id))).await?.decode()?;
@@ -93,7 +96,7 @@ pub(super) async fn answer(
     let answered: Result<Answered, Failure> = match connection.request(&request).await {
         Ok(reply) => reply.decode(),
         // The agent has closed the connection during a long run. Only the first answer counts, so repeating it is safe.
-        Err(_) => agent.request(&request).await,
+        Err(_) => agent.followed.request(&request).await,
     };
     answered.map(drop)
 }

@@ -2,16 +2,17 @@
 //!
 //! An event is recorded in the cursor before its command starts, so it runs at most once.
 
-use super::agent::{Agent, is_transient};
+use super::agent::Agent;
 use super::config::Handler;
 use super::members::{Entry, Snapshot, View};
 use super::queries::Claimed;
 use super::serf::Trigger;
 use super::{MAX_OUTPUT, queries, unwind};
 use crate::cli::{Format, MemberEvent};
+use crate::client::Failure;
 use crate::client::cursor::{Cursor, Durability};
+use crate::client::follow::is_transient;
 use crate::client::process::{Captured, GRACE_PERIOD, Invocation, Outcome};
-use crate::client::{Failure, Request};
 use crate::exit;
 use bruit_api::activity::Activity;
 use bruit_api::bytes;
@@ -116,6 +117,7 @@ impl Worker {
             if next.is_none() {
                 if jobs.is_empty() {
                     self.cursor.after.clone_from(&read_position.borrow());
+                    self.cursor.seen.lock().shrink(u64::MAX);
                 }
                 self.cursor.save(Durability::PowerLoss).await?;
                 if *self.stop.borrow() {
@@ -128,7 +130,11 @@ impl Worker {
 
     fn log_unfinished(&self, jobs: usize) {
         if jobs > 0 {
-            let fate = if self.handler.cursor.is_some() { "resume at the next start" } else { "are lost without a cursor" };
+            let fate = if self.handler.cursor.is_some() {
+                "run after the next start, if a node still has them"
+            } else {
+                "are lost without a cursor"
+            };
             self.handler.log(format_args!("stopping with {jobs} queued; events among them {fate}"));
         }
     }
@@ -146,20 +152,40 @@ impl Worker {
 
     async fn on_user_event(&mut self, record: Record, event: Activity) -> Result<(), Halt> {
         let payload = bytes::decode("payload", event.payload.as_deref(), event.payload_base64.as_deref()).map_err(malformed)?;
-        let origin = origin(&event);
-        let trigger = Trigger::user(event.name.unwrap_or_default(), event.ltime.unwrap_or_default(), payload);
+        let ltime = event.ltime.unwrap_or_default();
+        let trigger = Trigger::user(event.name.clone().unwrap_or_default(), ltime, payload);
+        let description = format!("{trigger} (from {}, ltime {ltime})", event.from.as_deref().unwrap_or("an unknown member"));
+        // Two processes of the agent may both have passed the event on while it was queued.
+        if !self.cursor.seen.lock().is_new(&event) {
+            self.cursor.after = Some(record.id);
+            return Ok(());
+        }
         self.check_agent().await?;
         self.cursor.after = Some(record.id);
-        let sent_ms = self.sent_ms(&event.id.unwrap_or_default(), record.received_ms).await;
-        let description = format!("{trigger}{origin}");
-        if self.is_stale(sent_ms, &description) { Ok(()) } else { self.run_event(&trigger, description).await }
+        let sent_ms = self.sent_ms(event.id.as_deref().unwrap_or_default(), record.received_ms).await;
+        if self.is_stale(sent_ms, &description) || self.is_late(&event, &description) {
+            self.cursor.seen.lock().pass(&event);
+            return Ok(());
+        }
+        self.cursor.seen.lock().handle(&event);
+        self.cursor.seen.lock().shrink(ltime);
+        self.run_event(&trigger, description).await
+    }
+
+    /// Returns whether an event is skipped because a later one has run, and logs it if so.
+    fn is_late(&self, event: &Activity, description: &str) -> bool {
+        let is_late = self.handler.skips_late && self.cursor.seen.lock().is_overtaken(event);
+        if is_late {
+            self.handler.log(format_args!("{description}: skipped, because a later event of its sender has run"));
+        }
+        is_late
     }
 
     /// Returns when an event was sent, if `--max-age` needs to know. An agent that catches up receives events much later.
     async fn sent_ms(&mut self, id: &str, received_ms: u64) -> u64 {
         if self.handler.max_age.is_some_and(|max_age| age(received_ms) <= max_age)
             && !self.sent_ms.contains_key(id)
-            && let Ok(recent) = self.agent.request::<Vec<RecentEvent>>(&Request::get("/v1/events")).await
+            && let Ok(recent) = self.agent.followed.get::<Vec<RecentEvent>>("/v1/events").await
         {
             let now = unix_ms(SystemTime::now());
             self.sent_ms = recent.into_iter().filter_map(|event| Some((event.id?, now.saturating_sub(event.age_ms?)))).collect();
@@ -266,7 +292,7 @@ impl Worker {
 
     async fn invoke(&self, trigger: &Trigger, timeout: Duration) -> (Outcome, Captured) {
         let mut environment = trigger.environment(&self.agent.name, &self.agent.tags());
-        environment.push(("BRUIT_AGENT".into(), self.agent.endpoint.as_str().into()));
+        environment.push(("BRUIT_AGENT".into(), self.agent.followed.endpoint().into()));
         let (command, input) = (&self.handler.command, &trigger.input);
         let invocation = Invocation { command, environment: &environment, input, timeout, capture: Some(MAX_OUTPUT) };
         invocation.run(stopped(self.stop.clone())).await
@@ -311,11 +337,6 @@ fn print(bytes: &[u8]) -> io::Result<()> {
     static ORDER: Mutex<()> = Mutex::new(());
     let _turn = ORDER.lock();
     File::from(io::stdout().as_fd().try_clone_to_owned()?).write_all(bytes)
-}
-
-/// Returns the suffix that tells a lost event from others of the same name in the log.
-pub(super) fn origin(event: &Activity) -> String {
-    format!(" (from {}, ltime {})", event.from.as_deref().unwrap_or("an unknown member"), event.ltime.unwrap_or_default())
 }
 
 async fn stopped(mut stop: watch::Receiver<bool>) {

@@ -1,8 +1,9 @@
 //! The conditions of `bruit wait`, and the requests that check them.
 
 use crate::cli::{StateCommand, WaitOptions};
+use crate::client::follow::Followed;
 use crate::client::http::{Reply, escape};
-use crate::client::{Failure, HEALTH_PATH, Request, error_response, find, kv, service, state_request};
+use crate::client::{Failure, HEALTH_PATH, Request, error_response, kv, service, state_request};
 use crate::exit;
 use bruit_api::health::Health;
 use bruit_api::kv::{Entry, ReplicaStatus, Stage};
@@ -109,7 +110,7 @@ impl<'a> Condition<'a> {
     ///
     /// # Errors
     /// The codes `UNREACHABLE` and `TIMEOUT` mean that a later check may succeed. All others are permanent.
-    pub(super) async fn observe(&self, agent: Option<&str>) -> Result<Observation, Failure> {
+    pub(super) async fn observe(&self, agent: &Followed) -> Result<Observation, Failure> {
         Ok(match *self {
             Condition::Ready => observe_health(agent, |health| health.ready, "ready").await?,
             Condition::Healthy => observe_health(agent, |health| health.ok, "healthy").await?,
@@ -202,9 +203,9 @@ impl fmt::Display for Expected<'_> {
     }
 }
 
-/// Sends a request on a new connection. The agent is looked up each time, because it may have started or restarted.
-async fn get(agent: Option<&str>, path: &str) -> Result<Reply, Failure> {
-    let reply = find::agent(agent).await?.request(&Request::get(path)).await?;
+/// Sends a request on a new connection.
+async fn get(agent: &Followed, path: &str) -> Result<Reply, Failure> {
+    let reply = agent.socket().await?.request(&Request::get(path)).await?;
     // The agent is starting, stopping, bootstrapping or overloaded, or a proxy cannot reach it.
     if [429, 502, 503].contains(&reply.status) {
         return Err(Failure { code: exit::UNREACHABLE, ..error_response(&reply) });
@@ -218,7 +219,7 @@ fn kv_body<T: DeserializeOwned>(reply: Reply) -> Result<T, Failure> {
 }
 
 /// Checks whether the health report `passes`. If not, the observation includes the causes of the failed checks.
-async fn observe_health(agent: Option<&str>, passes: fn(&Health) -> bool, adjective: &str) -> Result<Observation, Failure> {
+async fn observe_health(agent: &Followed, passes: fn(&Health) -> bool, adjective: &str) -> Result<Observation, Failure> {
     let health: Health = get(agent, HEALTH_PATH).await?.decode()?;
     if passes(&health) {
         return Ok(Observation { met: true, state: format!("the agent is {adjective}") });
@@ -228,7 +229,7 @@ async fn observe_health(agent: Option<&str>, passes: fn(&Health) -> bool, adject
 }
 
 /// Counts the healthy instances. If there are too few, the observation includes the reason of an unhealthy one.
-async fn observe_service(agent: Option<&str>, name: &str, min: u64) -> Result<Observation, Failure> {
+async fn observe_service(agent: &Followed, name: &str, min: u64) -> Result<Observation, Failure> {
     let Instances { stale, instances, .. } = get(agent, &service::path(name)).await?.decode()?;
     if stale {
         return Ok(Observation::unmet("the agent has lost all its peers, and its list is stale"));

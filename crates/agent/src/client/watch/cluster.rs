@@ -1,7 +1,8 @@
 //! Snapshots of the member list, of the ring and of a service.
 
-use super::session::{ProcessId, Session, unavailable};
+use super::session::{Session, unavailable};
 use super::{COALESCE_INTERVAL, Publisher, REFRESH_INTERVAL};
+use crate::client::follow::ProcessId;
 use crate::client::http::EventStream;
 use crate::client::{AGENT_STOPPED, Failure, HEALTH_PATH, members};
 use bruit::Filter;

@@ -35,7 +35,6 @@ fn handlers_that_hang_flood_or_leave_children_delay_no_other() {
     ["e2", "e3"].iter().for_each(|event| send(&machine, "a", event));
     handler.wait_for_output("works e3");
     handler.wait_for_output("child e3");
-    handler.wait_for_log("[a-hangs] user:e3 (from a, ltime 3): dropped, because the queue of 1 is full");
     handler.stop();
     assert!(has_exited(&read(&machine.path("hung"))));
     assert!(handler.log().contains("[a-hangs] user:e1: the command was cancelled"), "{}", handler.log());

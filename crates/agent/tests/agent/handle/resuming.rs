@@ -6,6 +6,7 @@ use crate::machine::{Agent, Machine, assert_exit, text};
 use crate::{share, wait};
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
+use std::process::Command;
 
 const CURSOR: [&str; 3] = ["user", "--cursor", "cursor"];
 
@@ -14,8 +15,7 @@ fn restarted_handler_resumes_with_the_first_event_that_it_had_not_started() {
     let machine = Machine::new();
     let _a = machine.start("a", &[]);
     send(&machine, "a", "before");
-    // The command blocks in `hang` until its parent has gone.
-    let script = "echo $SERF_USER_EVENT >> runs; while [ $SERF_USER_EVENT = hang ] && kill -0 $PPID; do sleep 0.1; done";
+    let script = "echo $SERF_USER_EVENT >> runs; [ $SERF_USER_EVENT != hang ] || sleep 600";
     let start = || Process::handle(&machine, &CURSOR, &["--", "sh", "-c", script]);
     let runs = machine.path("runs");
     let mut handler = start();
@@ -145,6 +145,32 @@ fn records_that_left_the_buffer_are_reported_as_a_gap() {
 }
 
 #[test]
+fn event_in_the_window_runs_although_other_records_have_displaced_it() {
+    let machine = Machine::new();
+    let _a = machine.start("a", &[]);
+    Process::handle(&machine, &CURSOR, &ECHO).stop();
+    send(&machine, "a", "deploy");
+    let mut connection = BufReader::new(connect(&machine, "a"));
+    for batch in 0..83 {
+        for n in 0..100 {
+            let body = format!("{{\"value\":\"{batch:02}{n:02}\"}}");
+            write!(
+                connection.get_mut(),
+                "PUT /v1/state/keys/k HTTP/1.1\r\nHost: x\r\nContent-Length: {}\r\n\r\n{body}",
+                body.len()
+            )
+            .unwrap();
+        }
+        for _ in 0..100 {
+            assert_ne!(connection.skip_until(b'}').unwrap(), 0);
+        }
+    }
+    let handler = Process::handle(&machine, &CURSOR, &ECHO);
+    handler.wait_for_output("user deploy");
+    assert!(handler.log().contains("records are no longer in the agent's buffer"), "{}", handler.log());
+}
+
+#[test]
 fn cursor_is_refused_if_it_is_in_use_damaged_or_of_another_agent() {
     let machine = Machine::new();
     let _agents = (machine.start("a", &[]), machine.start("b", &[]));
@@ -175,14 +201,117 @@ fn events_that_are_queued_at_a_stop_run_after_the_next_start() {
     let mut handler = Process::handle(&machine, &options, &["--", "sh", "-c", "echo started > runs; sleep 600"]);
     send(&machine, "a", "running");
     handler.wait_for_file(&machine.path("runs"), "started");
-    ["queued", "dropped"].iter().for_each(|event| send(&machine, "a", event));
-    handler.wait_for_log("user:dropped (from a, ltime ");
-    handler.wait_for_log("): dropped, because");
+    for event in ["queued", "unread"] {
+        send(&machine, "a", event);
+    }
     handler.stop();
-    assert!(handler.log().contains("stopping with 1 queued; events among them resume"), "{}", handler.log());
     let handler = Process::handle(&machine, &CURSOR, &ECHO);
-    handler.wait_for_output("dropped");
-    assert_eq!(handler.output(), "user queued\nuser dropped\n");
+    handler.wait_for_output("unread");
+    assert_eq!(handler.output(), "user queued\nuser unread\n");
+}
+
+#[test]
+fn backlog_that_exceeds_the_queue_is_not_dropped() {
+    let machine = Machine::new();
+    let _a = machine.start("a", &[]);
+    let options = [&CURSOR[..], &["--queue", "1"]].concat();
+    Process::handle(&machine, &options, &ECHO).stop();
+    let events: Vec<String> = (0..20).map(|n| format!("e{n:02}")).collect();
+    for event in &events {
+        send(&machine, "a", event);
+    }
+    let handler = Process::handle(&machine, &options, &ECHO);
+    handler.wait_for_output("e19");
+    assert_eq!(handler.output(), events.iter().map(|event| format!("user {event}\n")).collect::<String>());
+}
+
+/// What happens to the agent's data directory while the machine is off.
+#[derive(Clone, Copy)]
+enum Disk {
+    Kept,
+    Restored,
+    Wiped,
+}
+
+/// The handler is stopped during `v1`, with `v2` and `v3` in its queue, and `v4` is sent while its machine is off.
+fn reboot(disk: Disk) {
+    let pair = Pair::new();
+    let machine = &pair.machine;
+    let copy = |from: &str, to: &str| {
+        assert!(Command::new("cp").args(["-a", &machine.path(from), &machine.path(to)]).status().unwrap().success());
+    };
+    let a = pair.start_a();
+    assert_exit(&machine.bruit(&["event", "before", "--wait", "all", "--agent", "a"]), 0);
+    let a = pair.restart_around(a, "early", || copy("data", "backup"));
+    assert_exit(&machine.bruit(&["event", "last-before", "--wait", "all", "--agent", "a"]), 0);
+    let script = "echo $SERF_USER_EVENT >> runs; [ $SERF_USER_EVENT != v1 ] || sleep 600";
+    let start = || Process::handle(machine, &CURSOR, &["--", "sh", "-c", script]);
+    let runs = machine.path("runs");
+    let mut handler = start();
+    for event in ["v0", "v1", "v2", "v3"] {
+        assert_exit(&machine.bruit(&["event", event, "--wait", "all", "--agent", "b"]), 0);
+    }
+    handler.wait_for_file(&runs, "v1");
+    handler.stop();
+    let _a = pair.restart_around(a, "v4", || {
+        if !matches!(disk, Disk::Kept) {
+            fs::remove_dir_all(machine.path("data")).unwrap();
+        }
+        if matches!(disk, Disk::Restored) {
+            copy("backup", "data");
+        }
+    });
+    let handler = start();
+    send(machine, "b", "v5");
+    handler.wait_for_file(&runs, "v5");
+    assert_eq!(read(&runs), "v0\nv1\nv2\nv3\nv4\nv5\n", "{}", handler.log());
+}
+
+#[test]
+fn reboot_loses_repeats_and_reorders_no_event() {
+    reboot(Disk::Kept);
+}
+
+#[test]
+fn restored_data_directory_loses_repeats_and_reorders_no_event() {
+    reboot(Disk::Restored);
+}
+
+#[test]
+fn wiped_data_directory_loses_repeats_and_reorders_no_event() {
+    reboot(Disk::Wiped);
+}
+
+#[test]
+fn monitor_with_a_cursor_prints_each_event_once_after_the_data_directory_is_lost() {
+    let pair = Pair::new();
+    let a = pair.start_a();
+    let arguments = ["monitor", "--agent", "a", "--cursor", "cursor"];
+    let start = || Process::spawn(&pair.machine, "monitor", &mut pair.machine.command(&arguments));
+    let mut monitor = start();
+    pair.warm_up(&monitor);
+    send(&pair.machine, "b", "printed");
+    monitor.wait_for_output("event printed");
+    let _a = pair.restart_around(a, "missed", || {
+        assert_eq!(monitor.exit_code(), Some(3));
+        fs::remove_dir_all(pair.machine.path("data")).unwrap();
+    });
+    let monitor = start();
+    monitor.wait_for_output("event missed");
+    assert_eq!(monitor.output().matches("event printed").count(), 1, "{}", monitor.output());
+}
+
+#[test]
+fn cursor_of_an_earlier_release_resumes_at_its_position() {
+    let machine = Machine::new();
+    let _a = machine.start("a", &[]);
+    Process::handle(&machine, &CURSOR, &ECHO).stop();
+    let path = machine.path("cursor");
+    let mut cursor: serde_json::Value = serde_json::from_str(read(&path).lines().next().unwrap()).unwrap();
+    cursor.as_object_mut().unwrap().remove("seen").expect("the record of events");
+    fs::write(&path, format!("{cursor}\n{:08x}\n", crc32c::crc32c(cursor.to_string().as_bytes()))).unwrap();
+    send(&machine, "a", "unread");
+    Process::handle(&machine, &CURSOR, &ECHO).wait_for_output("user unread");
 }
 
 #[test]

@@ -1,0 +1,227 @@
+//! The events that a cursor has passed. They are named by id, which outlasts the agent's process and its data directory.
+
+use bruit::stacks::events::{EventId, Stamp};
+use bruit_api::activity::Activity;
+use bruit_api::events::RecentEvent;
+use serde::{Deserialize, Serialize};
+
+/// The number of holes that are kept open for events that are still missing. Most are those of events for other members.
+const MAX_HOLES: usize = 256;
+/// The number of sending processes that are remembered, at about 60 bytes each. Each has sent a later event than the forgotten
+/// ones, which have therefore left a window of the default size.
+const MAX_PROCESSES: usize = 4_096;
+
+/// Consecutive events of one process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(into = "StoredRun", from = "StoredRun")]
+struct Run {
+    first: Stamp,
+    last: Stamp,
+    /// The Lamport time of the last of them that was run or printed, or zero.
+    handled: u64,
+}
+
+/// The origin, the serial and the Lamport time of the first and of the last event, and [`Run::handled`].
+#[derive(Serialize, Deserialize)]
+struct StoredRun(u64, u32, u64, u32, u64, u64);
+
+impl From<Run> for StoredRun {
+    fn from(Run { first, last, handled }: Run) -> StoredRun {
+        StoredRun(first.id.origin.0, first.id.serial, first.ltime, last.id.serial, last.ltime, handled)
+    }
+}
+
+impl From<StoredRun> for Run {
+    fn from(StoredRun(origin, first, first_ltime, last, last_ltime, handled): StoredRun) -> Run {
+        let stamp = |serial, ltime| Stamp { ltime, id: EventId { origin: bruit::PeerId(origin), serial } };
+        Run { first: stamp(first, first_ltime), last: stamp(last, last_ltime), handled }
+    }
+}
+
+impl Run {
+    fn contains(&self, stamp: &Stamp) -> bool {
+        let is_inside = stamp.serials_since(&self.first).is_some() && self.last.serials_since(stamp).is_some();
+        is_inside || [self.first, self.last].contains(stamp)
+    }
+
+    /// Returns this run together with a later one of the same process, and all events between them.
+    fn joined(self, later: Run) -> Run {
+        Run { first: self.first, last: later.last, handled: self.handled.max(later.handled) }
+    }
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(in crate::client) struct Seen {
+    /// The agent's time when the cursor began to record events, in Unix milliseconds. `None` until it has met an agent.
+    since_ms: Option<u64>,
+    /// The run that has changed last comes last.
+    runs: Vec<Run>,
+}
+
+/// Returns the stamp of a user event.
+pub(in crate::client) fn stamp(event: &Activity) -> Option<Stamp> {
+    Some(Stamp { ltime: event.ltime?, id: event.id.as_ref()?.parse().ok()? })
+}
+
+impl Seen {
+    pub(in crate::client) fn has_begun(&self) -> bool {
+        self.since_ms.is_some()
+    }
+
+    /// Begins the record at the agent's time `now_ms`. The `earlier` events count as passed.
+    pub(in crate::client) fn begin(&mut self, now_ms: u64, earlier: &[RecentEvent]) {
+        self.since_ms = Some(now_ms);
+        for stamp in earlier.iter().filter_map(|event| Some(Stamp { ltime: event.ltime?, id: event.id.as_ref()?.parse().ok()? }))
+        {
+            self.insert(stamp, 0);
+        }
+        self.shrink(u64::MAX);
+    }
+
+    /// Returns whether a user event has not been passed, and does not precede the cursor.
+    pub(in crate::client) fn is_new(&self, event: &Activity) -> bool {
+        let Some(stamp) = stamp(event) else { return true };
+        if self.runs.iter().rev().any(|run| run.contains(&stamp)) {
+            return false;
+        }
+        let Some(age_ms) = event.age_ms.filter(|_| event.replayed == Some(true)) else { return true };
+        let received_ms = event.at_ms.as_ref().and_then(serde_json::Number::as_f64).unwrap_or_default() as u64;
+        // The second test does not depend on the clock, which may be behind after a reboot.
+        self.since_ms.is_some_and(|since_ms| received_ms.saturating_sub(age_ms) >= since_ms)
+            || self.runs.iter().any(|run| run.handled > 0 && stamp.serials_since(&run.last).is_some())
+    }
+
+    /// Returns whether a later event of the same sender has been handled. Only the agent can compare two of its processes.
+    pub(in crate::client) fn is_overtaken(&self, event: &Activity) -> bool {
+        let Some(stamp) = stamp(event) else { return false };
+        let is_comparable = |run: &Run| run.last.serials_since(&stamp).is_some() || event.late == Some(true);
+        self.runs.iter().any(|run| run.first.id.origin == stamp.id.origin && run.handled > stamp.ltime && is_comparable(run))
+    }
+
+    /// Records a new event for which nothing is done.
+    pub(in crate::client) fn pass(&mut self, event: &Activity) {
+        if let Some(stamp) = stamp(event) {
+            self.insert(stamp, 0);
+        }
+    }
+
+    /// Records a new event that is run or printed.
+    pub(in crate::client) fn handle(&mut self, event: &Activity) {
+        if let Some(stamp) = stamp(event) {
+            self.insert(stamp, stamp.ltime);
+        }
+    }
+
+    fn insert(&mut self, stamp: Stamp, handled: u64) {
+        let mut run = Run { first: stamp, last: stamp, handled };
+        if let Some(index) = self.runs.iter().rposition(|earlier| stamp.serials_since(&earlier.last) == Some(1)) {
+            run = self.runs.remove(index).joined(run);
+        }
+        if let Some(index) = self.runs.iter().rposition(|later| later.first.serials_since(&stamp) == Some(1)) {
+            run = run.joined(self.runs.remove(index));
+        }
+        self.runs.push(run);
+    }
+
+    /// Bounds the size of the record by closing the oldest holes, so that no event becomes new again. Holes above the Lamport time
+    /// `limit` stay open, because their events may be waiting in a queue.
+    pub(in crate::client) fn shrink(&mut self, limit: u64) {
+        if self.runs.len() <= MAX_HOLES {
+            return;
+        }
+        let mut order: Vec<usize> = (0..self.runs.len()).collect();
+        order.sort_unstable_by_key(|index| (self.runs[*index].first.id.origin, self.runs[*index].first.ltime));
+        let is_hole = |pair: &&[usize]| {
+            let later = self.runs[pair[1]].first;
+            later.ltime <= limit && later.serials_since(&self.runs[pair[0]].last).is_some()
+        };
+        let mut holes: Vec<(usize, usize)> = order.windows(2).filter(is_hole).map(|pair| (pair[0], pair[1])).collect();
+        holes.sort_unstable_by_key(|(_, later)| self.runs[*later].first.ltime);
+        holes.truncate(holes.len().saturating_sub(MAX_HOLES));
+        let mut is_kept = vec![true; self.runs.len()];
+        for (earlier, later) in holes {
+            self.runs[later] = self.runs[earlier].joined(self.runs[later]);
+            is_kept[earlier] = false;
+        }
+        let mut is_kept = is_kept.into_iter();
+        self.runs.retain(|_| is_kept.next().unwrap_or(true));
+        let passed = self.runs.iter().filter(|run| run.last.ltime <= limit).count();
+        self.runs.drain(..passed.saturating_sub(MAX_PROCESSES + MAX_HOLES));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SINCE_MS: u64 = 1_000_000;
+
+    fn event(origin: u64, serial: u32, ltime: u64) -> Activity {
+        Activity { id: Some(format!("{origin:x}.{serial:x}")), ltime: Some(ltime), ..Activity::default() }
+    }
+
+    fn replayed(event: Activity, sent_ms: u64) -> Activity {
+        Activity { replayed: Some(true), at_ms: Some((sent_ms + 500).into()), age_ms: Some(500), ..event }
+    }
+
+    fn begun() -> Seen {
+        let mut seen = Seen::default();
+        seen.begin(SINCE_MS, &[]);
+        seen
+    }
+
+    #[test]
+    fn events_are_remembered_in_any_order_and_across_a_serial_wraparound() {
+        let mut seen = begun();
+        let nth = |n: u32| event(1, (u32::MAX - 2).wrapping_add(n), 10 + 2 * u64::from(n));
+        for n in [0, 4, 2, 1, 5, 3] {
+            assert!(seen.is_new(&nth(n)), "{n}");
+            seen.handle(&nth(n));
+        }
+        let seen: Seen = serde_json::from_str(&serde_json::to_string(&seen).unwrap()).unwrap();
+        assert_eq!(seen.runs.len(), 1);
+        assert!((0..6).all(|n| !seen.is_new(&nth(n))));
+        assert!([nth(6), event(2, u32::MAX, 14), event(1, 7_000, 14)].iter().all(|other| seen.is_new(other)));
+    }
+
+    #[test]
+    fn replayed_event_is_new_only_if_it_follows_the_start_of_the_cursor() {
+        let mut seen = begun();
+        assert!(!seen.is_new(&replayed(event(1, 5, 5), SINCE_MS - 1)));
+        assert!(seen.is_new(&replayed(event(1, 5, 5), SINCE_MS)));
+        seen.handle(&event(1, 3, 3));
+        assert!(seen.is_new(&replayed(event(1, 5, 5), 0)), "the clock was set back");
+        assert!(!seen.is_new(&replayed(event(1, 2, 2), 0)));
+    }
+
+    #[test]
+    fn only_a_handled_event_overtakes() {
+        let mut seen = begun();
+        seen.pass(&event(1, 3, 30));
+        assert!(!seen.is_overtaken(&event(1, 2, 20)));
+        seen.handle(&event(1, 4, 40));
+        assert!(seen.is_overtaken(&event(1, 2, 20)));
+        let of_another_process = event(1, 9_000, 20);
+        assert!(!seen.is_overtaken(&of_another_process) && !seen.is_overtaken(&event(2, 2, 20)));
+        assert!(seen.is_overtaken(&Activity { late: Some(true), ..of_another_process }));
+    }
+
+    #[test]
+    fn size_is_bounded_and_nothing_becomes_new_again() {
+        let mut seen = begun();
+        let nth = |n: u32| event(1, n, n.into());
+        for n in (2..=2_000).step_by(2) {
+            seen.handle(&nth(n));
+        }
+        seen.shrink(1_000);
+        assert!(!seen.is_new(&nth(3)) && (1_001..2_000).step_by(2).all(|n| seen.is_new(&nth(n))));
+        seen.shrink(u64::MAX);
+        assert_eq!(seen.runs.len(), MAX_HOLES + 1);
+        assert!((2..=2_000).step_by(2).all(|n| !seen.is_new(&nth(n))) && seen.is_new(&nth(1_999)));
+        for origin in 2..5_000 {
+            seen.handle(&event(origin, 1, 2_000 + origin));
+        }
+        seen.shrink(u64::MAX);
+        assert_eq!(seen.runs.len(), MAX_PROCESSES + MAX_HOLES);
+    }
+}
