@@ -2,14 +2,17 @@
 
 mod turn;
 
+use crate::query::Member;
 use crate::schedule::Schedule;
 use crate::{
-    Counters, Delivery, Direct, Event, Hello, InvalidQuery, MAX_QUERIES, Outcome, Outgoing, Queries, Query, QueryId, Reply,
-    Request, Timer, Transfer,
+    Cause, Counters, Delivery, Direct, Event, Hello, InvalidQuery, MAX_QUERIES, Outcome, Outgoing, Queries, Query, QueryId,
+    Reply, Request, Timer, Transfer,
 };
 use bruit_proto::{Context, Duration, PeerId, Record, Time, mutant};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use turn::{Stage, Step, Turn};
+
+pub(crate) use turn::Sighting;
 
 /// The maximum number of requests in flight, which take up to 3 MB. A thousand members need 11 rounds.
 const MAX_IN_FLIGHT: usize = 96;
@@ -39,8 +42,12 @@ pub(crate) struct Asker {
 struct Active {
     query: Query,
     /// The members whose turn has not started, in order.
-    waiting: VecDeque<(String, PeerId)>,
+    waiting: VecDeque<Member>,
+    /// Whether each of them has left the cluster.
+    has_left: BTreeMap<PeerId, bool>,
     running: usize,
+    /// The members that have an outcome but may still be running the query. Each keeps its turn until it is due in the schedule.
+    held: BTreeSet<PeerId>,
 }
 
 impl Asker {
@@ -65,13 +72,15 @@ impl Asker {
         &mut self,
         cx: &mut Context<'_, Queries>,
         query: Query,
-        members: Vec<(String, PeerId)>,
+        members: Vec<Member>,
     ) -> Result<QueryId, InvalidQuery> {
         if self.queries.len() >= MAX_QUERIES {
             return Err(InvalidQuery::TooManyQueries);
         }
         self.last.ltime = cx.wall.0.max(self.last.ltime + 1);
-        self.queries.insert(self.last.ltime, Active { query, waiting: members.into(), running: 0 });
+        let has_left = members.iter().map(|member| (member.id, false)).collect();
+        let active = Active { query, waiting: members.into(), has_left, running: 0, held: BTreeSet::new() };
+        self.queries.insert(self.last.ltime, active);
         self.start_turns(cx, self.last.ltime);
         self.set_timer(cx);
         Ok(self.last)
@@ -86,6 +95,7 @@ impl Asker {
         for turn in turns {
             self.update(cx, counters, turn, Turn::cancel);
         }
+        self.proceed(cx, id.ltime);
         self.advance(cx, counters);
     }
 
@@ -93,6 +103,9 @@ impl Asker {
         let (now, wall) = (cx.now, cx.wall);
         for handled in 1..=BATCH_SIZE {
             let Some(id) = self.schedule.take_due(now) else { break };
+            if self.queries.get_mut(&id.1).is_some_and(|active| active.held.remove(&id.0)) {
+                self.proceed(cx, id.1);
+            }
             let is_live = id.0 == self.last.asker || cx.peers.contains(id.0);
             self.update(cx, counters, id, |turn| turn.on_due(now, wall, is_live));
             if handled == BATCH_SIZE {
@@ -110,6 +123,26 @@ impl Asker {
         self.advance(cx, counters);
     }
 
+    pub(crate) fn on_member(
+        &mut self,
+        cx: &mut Context<'_, Queries>,
+        counters: &mut Counters,
+        member: PeerId,
+        sighting: Sighting,
+    ) {
+        if self.queries.is_empty() {
+            return;
+        }
+        for has_left in self.queries.values_mut().filter_map(|active| active.has_left.get_mut(&member)) {
+            *has_left = sighting.has_left;
+        }
+        let turns: Vec<TurnId> = self.turns_of(member).map(|(id, _)| *id).collect();
+        for id in turns {
+            self.update(cx, counters, id, |turn| turn.on_member(sighting));
+        }
+        self.advance(cx, counters);
+    }
+
     pub(crate) fn on_unsupported(&mut self, cx: &mut Context<'_, Queries>, counters: &mut Counters, member: PeerId) {
         for id in self.probing(member) {
             self.update(cx, counters, id, |turn| turn.stop_sending(Outcome::Unsupported));
@@ -121,6 +154,13 @@ impl Asker {
         let now = cx.now;
         self.in_flight -= 1;
         self.update(cx, counters, id, |turn| turn.on_sent(now, delivery));
+        self.advance(cx, counters);
+    }
+
+    pub(crate) fn on_unsent(&mut self, cx: &mut Context<'_, Queries>, counters: &mut Counters, id: TurnId) {
+        let now = cx.now;
+        self.in_flight -= 1;
+        self.update(cx, counters, id, |turn| turn.on_unsent(now));
         self.advance(cx, counters);
     }
 
@@ -148,7 +188,7 @@ impl Asker {
     ) -> bool {
         let is_awaited = id == self.id(id.ltime) && self.turns.get(&(member, id.ltime)).is_some_and(Turn::may_have_run);
         if is_awaited {
-            self.finish(cx, counters, (member, id.ltime), outcome);
+            self.update(cx, counters, (member, id.ltime), |_| Step::Finish(outcome, None));
             self.advance(cx, counters);
         }
         is_awaited
@@ -158,10 +198,13 @@ impl Asker {
         QueryId { ltime, ..self.last }
     }
 
+    fn turns_of(&self, member: PeerId) -> impl Iterator<Item = (&TurnId, &Turn)> {
+        self.turns.range((member, 0)..=(member, u64::MAX))
+    }
+
     /// Returns the turns that wait for a reply to a probe of `member`.
     fn probing(&self, member: PeerId) -> Vec<TurnId> {
-        let turns = self.turns.range((member, 0)..=(member, u64::MAX));
-        turns.filter(|(_, turn)| turn.stage == Stage::Probing).map(|(id, _)| *id).collect()
+        self.turns_of(member).filter(|(_, turn)| turn.stage == Stage::Probing).map(|(id, _)| *id).collect()
     }
 
     /// Changes a turn, unless it has finished, and carries out its next step.
@@ -178,7 +221,17 @@ impl Asker {
                 self.queue.push_back(id);
                 self.schedule.set(id, due);
             }
-            Step::Finish(outcome) => self.finish(cx, counters, id, outcome),
+            Step::Continue => {}
+            Step::Finish(outcome, cause) => {
+                self.schedule.remove(id);
+                self.finish(cx, counters, id, outcome, cause);
+            }
+            Step::Hold(due) => {
+                let due = if mutant("a restarted member gives up its turn") { cx.now } else { due };
+                self.schedule.set(id, due);
+                self.queries.get_mut(&id.1).expect("a turn belongs to a query").held.insert(id.0);
+                self.finish(cx, counters, id, Outcome::Silent, Some(Cause::Restarted));
+            }
         }
     }
 
@@ -188,41 +241,63 @@ impl Asker {
         self.update(cx, counters, id, |turn| turn.on_hello(hello.now, hello.wall, hello));
     }
 
-    fn finish(&mut self, cx: &mut Context<'_, Queries>, counters: &mut Counters, id: TurnId, outcome: Outcome) {
-        let (turn, ltime) = (self.turns.remove(&id).expect("the turn is in progress"), id.1);
-        self.schedule.remove(id);
+    fn finish(
+        &mut self,
+        cx: &mut Context<'_, Queries>,
+        counters: &mut Counters,
+        id: TurnId,
+        outcome: Outcome,
+        cause: Option<Cause>,
+    ) {
+        let turn = self.turns.remove(&id).expect("the turn is in progress");
+        let ltime = id.1;
         let active = self.queries.get_mut(&ltime).expect("a turn belongs to a query");
         active.running -= 1;
-        let (stops, is_last) = (active.query.stop_on_failure && !outcome.is_ok(), active.running == 0);
-        report(cx, counters, self.id(ltime), Reply { node: turn.name, outcome, elapsed: cx.now.since(turn.started) });
+        let stops = active.query.stop_on_failure && !outcome.is_ok();
+        report(cx, counters, self.id(ltime), Reply { node: turn.name, outcome, cause, elapsed: cx.now.since(turn.started) });
         if stops {
             self.skip_waiting(cx, counters, ltime);
         }
-        if is_last && self.queries[&ltime].waiting.is_empty() {
-            self.queries.remove(&ltime);
-            cx.notify(Event::Finished(self.id(ltime)));
-        } else {
-            self.start_turns(cx, ltime);
+        self.proceed(cx, ltime);
+    }
+
+    /// Ends a query if all of its members have an outcome, and otherwise starts the turns that are free.
+    fn proceed(&mut self, cx: &mut Context<'_, Queries>, ltime: u64) {
+        let Some(active) = self.queries.get(&ltime) else { return };
+        if active.running > 0 || !active.waiting.is_empty() {
+            return self.start_turns(cx, ltime);
         }
+        for member in &active.held {
+            self.schedule.remove((*member, ltime));
+        }
+        self.queries.remove(&ltime);
+        cx.notify(Event::Finished(self.id(ltime)));
     }
 
     fn start_turns(&mut self, cx: &Context<'_, Queries>, ltime: u64) {
         let Some(active) = self.queries.get_mut(&ltime) else { return };
         let limit = active.query.parallel.saturating_add(usize::from(mutant("one member too many runs a query")));
-        while active.running < limit
-            && let Some((name, member)) = active.waiting.pop_front()
+        while active.running + active.held.len() < limit
+            && let Some(member) = active.waiting.pop_front()
         {
             active.running += 1;
-            self.turns.insert((member, ltime), Turn::new(name, cx.now, cx.wall, active.query.timeout));
-            self.schedule.set((member, ltime), cx.now);
+            let id = (member.id, ltime);
+            let has_left = active.has_left.remove(&member.id) == Some(true);
+            self.turns.insert(id, Turn::new(member, has_left, cx.now, cx.wall, active.query.timeout));
+            self.schedule.set(id, cx.now);
         }
     }
 
     fn skip_waiting(&mut self, cx: &mut Context<'_, Queries>, counters: &mut Counters, ltime: u64) {
         let id = self.id(ltime);
         let Some(active) = self.queries.get_mut(&ltime) else { return };
-        for (node, _) in active.waiting.drain(..).skip(usize::from(mutant("a skipped member is not reported"))) {
-            report(cx, counters, id, Reply { node, outcome: Outcome::Skipped, elapsed: Duration::ZERO });
+        for member in active.waiting.drain(..).skip(usize::from(mutant("a skipped member is not reported"))) {
+            report(
+                cx,
+                counters,
+                id,
+                Reply { node: member.name, outcome: Outcome::Skipped, cause: None, elapsed: Duration::ZERO },
+            );
         }
     }
 

@@ -20,6 +20,10 @@
 //! that deadline, and refuses it afterwards. A restarted member has another session, and refuses it too. This is the scheme of
 //! Liskov, Shrira and Wroclawski (1991, "Efficient at-most-once messages based on synchronized clocks"), with the receiver's
 //! clock in place of synchronised ones.
+//!
+//! **Absent members.** Only a request that may have arrived makes a member [`Outcome::Silent`]. Until one is sent, the asker
+//! waits for the member up to the deadline, whatever membership says of it. Afterwards a restart rules out an answer, and is
+//! reported at once. The member still keeps its turn, because a handler can outlive its node.
 
 mod asker;
 mod deadline;
@@ -32,12 +36,12 @@ mod transfer;
 
 pub use deadline::Deadline;
 pub use message::{Direct, Hello, QueryId, Request};
-pub use outcome::{Answer, Outcome, Reply};
+pub use outcome::{Answer, Cause, Outcome, Reply};
 pub use query::{InvalidQuery, Query, check_name};
 pub use transfer::{Delivery, Outgoing, Transfer};
 
-use asker::Asker;
-use bruit_proto::{Context, Duration, Origin, PeerId, Protocol, Reader, Record, Wire};
+use asker::{Asker, Sighting};
+use bruit_proto::{Change, Context, Duration, Origin, PeerId, Protocol, Reader, Record, Wire, mutant};
 use responder::Responder;
 
 /// The port of the direct messages that carry requests and answers.
@@ -55,6 +59,9 @@ pub const MAX_TIMEOUT: Duration = Duration::from_secs(3_600);
 /// How long after the deadline the asking node still waits for a member that may be running the query. A handler that is stopped
 /// at the deadline can end its command and report the failure in this time.
 pub const ANSWER_GRACE: Duration = Duration::from_secs(3);
+/// How long the asking node waits before it asks a member that has restarted since the query began, so that the member's handlers
+/// can register again. It waits for at most half of the member's remaining time.
+pub const RESTART_GRACE: Duration = Duration::from_secs(2);
 /// The maximum number of queries that a node asks at a time. Their payloads take up to 32 MB.
 pub const MAX_QUERIES: usize = 1_024;
 
@@ -81,7 +88,7 @@ pub enum Timer {
 pub enum Event {
     /// Probe this member. Its stack calls [`Queries::on_probe`] if it can; otherwise, call [`Queries::on_unsupported`].
     Probe(PeerId),
-    /// Send a direct message, and report the result to [`Queries::on_sent`] exactly once.
+    /// Send a direct message, and report the result to [`Queries::on_sent`] or [`Queries::on_unsent`] exactly once.
     Send(Outgoing),
     /// Run this query, and report the result to [`Queries::answer`].
     Request(Request),
@@ -156,11 +163,11 @@ impl Queries {
     ) -> Result<Started, InvalidQuery> {
         query.check()?;
         let members = query.select(live)?;
-        let down = query.select(failed)?.into_iter().map(|(name, _)| name).collect();
+        let down = query.select(failed)?.into_iter().map(|member| member.name).collect();
         if members.is_empty() {
             return Err(InvalidQuery::NoMatch { down });
         }
-        let addressed = members.iter().map(|(name, _)| name.clone()).collect();
+        let addressed = members.iter().map(|member| member.name.clone()).collect();
         let id = self.asker.start(cx, query, members)?;
         self.counters.asked += 1;
         Ok(Started { id, addressed, down })
@@ -208,10 +215,27 @@ impl Queries {
     /// Handles the result of an [`Event::Send`].
     pub fn on_sent(&mut self, cx: &mut Context<'_, Self>, transfer: Transfer, delivery: Delivery) {
         match transfer {
+            Transfer::Request(..) if delivery == Delivery::Unknown && mutant("an unacknowledged request counts as unsent") => {
+                self.on_unsent(cx, transfer);
+            }
             Transfer::Request(member, ltime) => self.asker.on_sent(cx, &mut self.counters, (member, ltime), delivery),
             Transfer::Cancel(member, ltime) => self.asker.on_cancel_sent(cx, &mut self.counters, (member, ltime), delivery),
             Transfer::Answer(id) => self.responder.on_sent(cx, &mut self.counters, id, delivery),
         }
+    }
+
+    /// Handles an [`Event::Send`] whose message has certainly not left this node, for example because no connection was made.
+    pub fn on_unsent(&mut self, cx: &mut Context<'_, Self>, transfer: Transfer) {
+        match transfer {
+            Transfer::Request(member, ltime) => self.asker.on_unsent(cx, &mut self.counters, (member, ltime)),
+            Transfer::Cancel(..) | Transfer::Answer(_) => self.on_sent(cx, transfer, Delivery::Unknown),
+        }
+    }
+
+    /// Handles a change in membership. `session` is that of the member's record, unless the record has been removed.
+    pub fn on_member(&mut self, cx: &mut Context<'_, Self>, member: PeerId, change: Change, session: Option<u64>) {
+        let sighting = Sighting { session, has_left: change == Change::Left };
+        self.asker.on_member(cx, &mut self.counters, member, sighting);
     }
 
     /// Returns the counters.

@@ -69,9 +69,10 @@ pub enum Outcome {
     Unsupported,
     /// The member refused the query and did not run it.
     Busy,
-    /// The member did not answer in time. It may have run the query.
+    /// The member was asked and did not answer. It may have run the query. [`Reply::cause`] may tell why.
     Silent,
-    /// The member was not asked, because the query was cancelled or stopped after a failure.
+    /// The member was not asked, and did not run the query. Unless [`Reply::cause`] tells why, the query was cancelled or
+    /// stopped after a failure.
     Skipped,
 }
 
@@ -143,6 +144,29 @@ impl fmt::Display for Outcome {
     }
 }
 
+/// What happened to a member that is [`Silent`](Outcome::Silent) or [`Skipped`](Outcome::Skipped).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Cause {
+    /// The request could not be delivered before the deadline. The member is skipped.
+    Unreachable,
+    /// The member left the cluster and did not return in time. It is silent if it had been asked, and otherwise skipped.
+    Left,
+    /// The member restarted after it was asked. It is silent.
+    Restarted,
+}
+
+impl Cause {
+    /// Returns the name of the cause in snake case.
+    pub fn name(self) -> &'static str {
+        match self {
+            Cause::Unreachable => "unreachable",
+            Cause::Left => "left",
+            Cause::Restarted => "restarted",
+        }
+    }
+}
+
 /// The outcome of a query on one of its members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -151,6 +175,8 @@ pub struct Reply {
     pub node: String,
     /// The outcome.
     pub outcome: Outcome,
+    /// Why the member is silent or skipped, if that is due to the member and is known.
+    pub cause: Option<Cause>,
     /// The time from the start of the member's turn to the outcome, or zero if it had no turn.
     pub elapsed: Duration,
 }

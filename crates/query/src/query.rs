@@ -5,6 +5,15 @@ use bruit_kit::{BadFilter, Filter};
 use bruit_proto::{Duration, PeerId, Record};
 use std::fmt;
 
+/// A member that a query selects.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Member {
+    pub(crate) name: String,
+    pub(crate) id: PeerId,
+    /// The member's session when it was selected.
+    pub(crate) session: u64,
+}
+
 /// A named request, and the members that should run it. By default these are all live members, at once.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
@@ -103,8 +112,8 @@ impl Query {
         if self.parallel == 0 { Err(InvalidQuery::ZeroParallelism) } else { Ok(()) }
     }
 
-    /// Returns the names and ids of the matching `members`, in order of name.
-    pub(crate) fn select<'a>(&self, members: impl Iterator<Item = &'a Record>) -> Result<Vec<(String, PeerId)>, InvalidQuery> {
+    /// Returns the matching `members`, in order of name.
+    pub(crate) fn select<'a>(&self, members: impl Iterator<Item = &'a Record>) -> Result<Vec<Member>, InvalidQuery> {
         let tags = Filter::parse(self.tags.iter().map(String::as_str))?;
         let globs = self.globs.iter().map(|glob| Filter::all().node(glob)).collect::<Result<Vec<_>, _>>()?;
         let is_named = |member: &Record| {
@@ -113,7 +122,8 @@ impl Query {
                 || globs.iter().any(|glob| glob.matches(member.name(), member.tags()))
         };
         let matching = members.filter(|member| is_named(member) && tags.matches(member.name(), member.tags()));
-        let mut selected: Vec<_> = matching.map(|member| (member.name().to_owned(), member.id())).collect();
+        let mut selected: Vec<_> =
+            matching.map(|member| Member { name: member.name().into(), id: member.id(), session: member.session() }).collect();
         selected.sort_unstable();
         Ok(selected)
     }

@@ -487,5 +487,6 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
         self.call_own(cx, |own, cx| own.on_peer(cx, peer, change));
         self.call_also(cx, |also, cx| also.on_peer(cx, peer, change));
         self.notify_announced_protocols(cx, peer, change);
+        self.notify_queries(cx, peer, change);
     }
 }

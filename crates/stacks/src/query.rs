@@ -1,8 +1,8 @@
 //! The types of queries. [`Beside::with_queries`](crate::Beside::with_queries) adds them to a stack.
 
 pub use bruit_query::{
-    ANSWER_GRACE, Answer, Counters, DEFAULT_TIMEOUT, Deadline, InvalidQuery, MAX_NAME, MAX_PAYLOAD, MAX_QUERIES, MAX_REASON,
-    MAX_TIMEOUT, Outcome, Query, QueryId, Reply, Request, Started, check_name,
+    ANSWER_GRACE, Answer, Cause, Counters, DEFAULT_TIMEOUT, Deadline, InvalidQuery, MAX_NAME, MAX_PAYLOAD, MAX_QUERIES,
+    MAX_REASON, MAX_TIMEOUT, Outcome, Query, QueryId, RESTART_GRACE, Reply, Request, Started, check_name,
 };
 
 /// The application's side of queries. Its methods are called during the node's turn.

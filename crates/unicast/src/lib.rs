@@ -40,6 +40,9 @@ pub enum Undelivered {
     Refused,
     /// The receiver is unreachable, did not respond within [`ACK_TIMEOUT`], or does not support this protocol.
     Unanswered,
+    /// No connection was made, so nothing was sent. Only [`Unicast::send_unmetered`] tells this from
+    /// [`Unanswered`](Undelivered::Unanswered).
+    NotConnected,
 }
 
 impl fmt::Display for Undelivered {
@@ -50,6 +53,7 @@ impl fmt::Display for Undelivered {
             Undelivered::Busy => write!(f, "too many messages in flight (limit {MAX_PENDING}); wait for one to complete"),
             Undelivered::Refused => f.write_str("message refused: the member has no open inbox, or its inbox is full"),
             Undelivered::Unanswered => f.write_str("no acknowledgement: the member is unreachable or runs an older version"),
+            Undelivered::NotConnected => f.write_str("not sent: the member is unreachable"),
         }
     }
 }
@@ -165,6 +169,9 @@ impl Protocol for Unicast {
                 cx.close(stream);
             }
             (StreamEvent::Opened, None) => {}
+            (StreamEvent::Closed(_), Some(_)) if self.unmetered.contains(&stream) => {
+                self.finish(cx, stream, Err(Undelivered::NotConnected));
+            }
             (StreamEvent::Closed(_), _) => self.finish(cx, stream, Err(Undelivered::Unanswered)),
         }
     }

@@ -42,8 +42,8 @@ mod handler;
 pub(crate) mod router;
 
 pub use bruit_stacks::query::{
-    ANSWER_GRACE, Answer, Counters, DEFAULT_TIMEOUT, InvalidQuery, MAX_NAME, MAX_PAYLOAD, MAX_QUERIES, MAX_REASON, MAX_TIMEOUT,
-    Outcome, Query, QueryId, Reply,
+    ANSWER_GRACE, Answer, Cause, Counters, DEFAULT_TIMEOUT, InvalidQuery, MAX_NAME, MAX_PAYLOAD, MAX_QUERIES, MAX_REASON,
+    MAX_TIMEOUT, Outcome, Query, QueryId, RESTART_GRACE, Reply,
 };
 pub use handler::{Handler, IncomingQuery};
 

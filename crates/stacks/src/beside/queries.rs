@@ -2,7 +2,7 @@
 
 use super::{Beside, Host};
 use crate::query::{Counters, InvalidQuery, Listener, Outcome, Query, QueryId, Started};
-use bruit_proto::{Context, Origin, PeerId, Protocol, StreamId};
+use bruit_proto::{Change, Context, Origin, PeerId, Protocol, StreamId};
 use bruit_query::{Delivery, Event, Outgoing, PORT, Queries, Transfer};
 use bruit_swim::{self as swim, Status};
 use bruit_unicast::{self as unicast, DirectMessage, Undelivered, Unicast};
@@ -103,6 +103,11 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
         }
     }
 
+    pub(super) fn notify_queries(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, change: Change) {
+        let session = self.core.swim().member(peer).map(|member| member.record.session());
+        self.call_queries(cx, |queries, cx| queries.on_member(cx, peer, change, session));
+    }
+
     pub(super) fn on_query_event(&mut self, cx: &mut Context<'_, Self>, event: Event) {
         let Some(QueryHost { listener, .. }) = self.host_mut() else { return };
         match event {
@@ -140,11 +145,11 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
     }
 
     fn report_transfer(&mut self, cx: &mut Context<'_, Self>, transfer: Transfer, result: Result<(), Undelivered>) {
-        let delivery = match result {
-            Ok(()) => Delivery::Accepted,
-            Err(Undelivered::Refused) => Delivery::Refused,
-            Err(_) => Delivery::Unknown,
-        };
-        self.call_queries(cx, |queries, cx| queries.on_sent(cx, transfer, delivery));
+        self.call_queries(cx, |queries, cx| match result {
+            Ok(()) => queries.on_sent(cx, transfer, Delivery::Accepted),
+            Err(Undelivered::Refused) => queries.on_sent(cx, transfer, Delivery::Refused),
+            Err(Undelivered::NotLive | Undelivered::NotConnected) => queries.on_unsent(cx, transfer),
+            Err(_) => queries.on_sent(cx, transfer, Delivery::Unknown),
+        });
     }
 }

@@ -1,5 +1,6 @@
 //! Queries between complete nodes in the simulator.
 
+mod absence;
 mod cluster;
 mod swarm;
 
@@ -71,10 +72,10 @@ fn member_that_has_just_joined_answers_and_is_answered() {
 fn failed_member_takes_no_connection_and_is_then_listed_as_down() {
     let mut cluster = Cluster::new(4, 1, &[]);
     cluster.world.unplug(1);
-    cluster.ask(0, Query::new(ECHO).timeout(300 * SECOND).parallel(1));
+    cluster.ask(0, Query::new(ECHO).timeout(30 * SECOND).parallel(1));
     let (replies, elapsed) = cluster.finish();
-    assert_eq!(names(&replies), ["ok", "silent", "ok", "ok"]);
-    assert!(elapsed < 30 * SECOND, "the turn ends when the member is declared dead: {elapsed:?}");
+    assert_eq!(names(&replies), ["ok", "skipped", "ok", "ok"]);
+    assert!((30 * SECOND..31 * SECOND).contains(&elapsed), "the member has its whole timeout to return: {elapsed:?}");
     assert_eq!(cluster.world.protocol(0).query_counters().retries, 0);
     assert_eq!(cluster.ask(0, Query::new(ECHO)).down, ["node-001"]);
     let refused = cluster.world.command(0, |full, cx| full.query(cx, Query::new(ECHO).member("node-001")));

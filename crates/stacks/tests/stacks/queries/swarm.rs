@@ -3,7 +3,7 @@
 use super::cluster::{Cluster, STEP, Seen};
 use bruit_proto::{Duration, Rng, plant};
 use bruit_sim::{Links, name};
-use bruit_stacks::query::{Answer, Outcome, Query, QueryId, Reply, Request};
+use bruit_stacks::query::{ANSWER_GRACE, Answer, Cause, Outcome, Query, QueryId, Reply, Request};
 use std::collections::{BTreeMap, BTreeSet};
 
 const NODES: u32 = 6;
@@ -26,6 +26,7 @@ fn ensure(holds: bool, guarantee: &'static str, details: impl FnOnce() -> String
     if holds { Ok(()) } else { Err((guarantee, details())) }
 }
 
+#[derive(Default)]
 struct Asked {
     /// The asking host and the number of its process.
     process: (u32, u32),
@@ -33,7 +34,9 @@ struct Asked {
     timeout: Duration,
     parallel: usize,
     addressed: Vec<String>,
-    replies: Vec<(Duration, Reply)>,
+    replies: Vec<Reply>,
+    /// For each reply, the latest time at which the member's turn passes on, in ascending order.
+    turn_ends: Vec<Duration>,
     is_finished: bool,
     /// The members that ran the query, and when their handlers end. A handler outlives a crash of its node.
     runs: BTreeMap<String, Duration>,
@@ -43,16 +46,31 @@ impl Asked {
     /// Returns the latest time at which the turn of `member` can have ended, or `None` if it has not started.
     fn deadline(&self, member: &str) -> Option<Duration> {
         let position = self.addressed.iter().position(|name| name == member)?;
-        let start = position.checked_sub(self.parallel).map_or(Some(self.at), |freed| Some(self.replies.get(freed)?.0))?;
+        let start = position.checked_sub(self.parallel).map_or(Some(self.at), |freed| self.turn_ends.get(freed).copied())?;
         // The asker's clock may be slow.
         Some(start + self.timeout + self.timeout / 1_000)
     }
 
+    fn add_reply(&mut self, now: Duration, reply: Reply) {
+        let length = self.timeout + ANSWER_GRACE;
+        let rest = (length + length / 1_000).saturating_sub(reply.elapsed);
+        self.turn_ends.push(if reply.cause == Some(Cause::Restarted) { now + rest } else { now });
+        self.turn_ends.sort();
+        self.replies.push(reply);
+    }
+
+    /// Records that the asker was paused from `start` to `end`, and so could not pass on a turn.
+    fn add_pause(&mut self, start: Duration, end: Duration) {
+        for turn_end in self.turn_ends.iter_mut().filter(|turn_end| (start..end).contains(turn_end)) {
+            *turn_end = end;
+        }
+    }
+
     fn check_outcomes(&self, id: QueryId) -> Result<(), Violation> {
-        let mut replied: Vec<&String> = self.replies.iter().map(|(_, reply)| &reply.node).collect();
+        let mut replied: Vec<&String> = self.replies.iter().map(|reply| &reply.node).collect();
         replied.sort();
         ensure(self.is_finished && replied.iter().copied().eq(&self.addressed), OUTCOMES, || format!("{id}: {replied:?}"))?;
-        self.replies.iter().try_for_each(|(_, reply)| {
+        self.replies.iter().try_for_each(|reply| {
             let has_run = self.runs.contains_key(&reply.node);
             let is_true = match reply.outcome.answer() {
                 Some(answer) => has_run && answer.output == format!("{id} {}", reply.node).as_bytes(),
@@ -142,17 +160,20 @@ impl Scenario {
         let query = Query::new("run").timeout(timeout).parallel(parallel).payload(vec![0; self.rng.below(3_000) as usize]);
         let started = self.cluster.ask(host, if self.rng.chance(200_000) { query.stop_on_failure() } else { query });
         let (process, at, addressed) = (self.process(host), self.cluster.world.now(), started.addressed);
-        let (replies, runs) = Default::default();
-        self.queries.insert(started.id, Asked { process, at, timeout, parallel, addressed, replies, is_finished: false, runs });
+        let asked = Asked { process, at, timeout, parallel, addressed, ..Asked::default() };
+        self.queries.insert(started.id, asked);
     }
 
     fn step(&mut self, span: Duration) -> Result<(), Violation> {
         let before = self.cluster.world.now();
+        for asked in self.queries.values_mut().filter(|asked| self.cluster.world.is_paused(asked.process.0)) {
+            asked.add_pause(before, before + span);
+        }
         let (log, now, mut started) = (self.cluster.run(span), self.cluster.world.now(), Vec::new());
         for (host, seen) in log {
             match seen {
                 Seen::Request(request) => started.push((host, request)),
-                Seen::Reply(id, reply) => self.queries.get_mut(&id).unwrap().replies.push((now, reply)),
+                Seen::Reply(id, reply) => self.queries.get_mut(&id).unwrap().add_reply(now, reply),
                 Seen::Finished(id) => self.queries.get_mut(&id).unwrap().is_finished = true,
             }
         }
@@ -203,7 +224,7 @@ fn guarantees_hold_under_faults() {
             panic!("{guarantee}: {details}\nreplay: QUERY_SEEDS={seed} cargo test -p bruit-stacks guarantees_hold_under_faults")
         });
         let replies = scenario.queries.values().flat_map(|asked| &asked.replies);
-        outcomes.extend(replies.map(|(_, reply)| reply.outcome.name()));
+        outcomes.extend(replies.map(|reply| reply.outcome.name()));
     }
     let expected = ["ok", "failed", "unsupported", "silent", "skipped"];
     assert!(chosen.is_some() || expected.iter().all(|name| outcomes.contains(name)), "the scenarios miss an outcome");
@@ -216,6 +237,8 @@ fn every_mutant_is_detected() {
         ("queries are repeated after a restart", TWICE),
         ("expired queries are accepted", LATE),
         ("one member too many runs a query", TOO_PARALLEL),
+        ("a restarted member gives up its turn", TOO_PARALLEL),
+        ("an unacknowledged request counts as unsent", WRONG_OUTCOME),
         ("a skipped member is not reported", OUTCOMES),
     ] {
         plant(mutant);

@@ -1,0 +1,166 @@
+//! Members that fail, leave or restart before or during their turn.
+
+use super::SECOND;
+use super::cluster::{Cluster, ECHO, Seen};
+use bruit_proto::{Duration, Peers, Tags};
+use bruit_sim::id;
+use bruit_stacks::query::{ANSWER_GRACE, Answer, Cause, Query, QueryId, RESTART_GRACE, Reply};
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+const OK: (&str, Option<Cause>) = ("ok", None);
+
+fn outcomes(replies: &[Reply]) -> Vec<(&'static str, Option<Cause>)> {
+    replies.iter().map(|reply| (reply.outcome.name(), reply.cause)).collect()
+}
+
+fn replies(log: &[(u32, Seen)]) -> Vec<Reply> {
+    log.iter().filter_map(|(_, seen)| if let Seen::Reply(_, reply) = seen { Some(reply.clone()) } else { None }).collect()
+}
+
+/// Returns the hosts that have received a request.
+fn asked(log: &[(u32, Seen)]) -> Vec<u32> {
+    log.iter().filter(|(_, seen)| matches!(seen, Seen::Request(_))).map(|(host, _)| *host).collect()
+}
+
+fn has_finished(log: &[(u32, Seen)]) -> bool {
+    log.iter().any(|(_, seen)| matches!(seen, Seen::Finished(_)))
+}
+
+fn rolling() -> Query {
+    Query::new("slow").member("node-001").member("node-002").parallel(1).timeout(TIMEOUT)
+}
+
+/// Returns a cluster in which node 1 runs `query` for node 0.
+fn start(query: Query) -> (Cluster, QueryId) {
+    let mut cluster = Cluster::new(4, 1, &[]);
+    let id = cluster.ask(0, query).id;
+    assert_eq!(asked(&cluster.run(SECOND)), [1]);
+    (cluster, id)
+}
+
+fn answer(cluster: &mut Cluster, host: u32, id: QueryId) {
+    cluster.world.command(host, |full, cx| full.answer_query(cx, id, Answer::ok("").into()));
+}
+
+fn leave(cluster: &mut Cluster, host: u32) {
+    cluster.world.command(host, |full, cx| full.leave(cx));
+    cluster.run(5 * SECOND);
+    cluster.world.kill(host);
+    assert!(!cluster.world.protocol(0).swim().contains(id(host)));
+}
+
+fn crash(cluster: &mut Cluster, host: u32) {
+    cluster.world.kill(host);
+    cluster.run(30 * SECOND);
+    assert!(!cluster.world.protocol(0).swim().contains(id(host)));
+}
+
+#[test]
+fn member_that_returns_within_its_timeout_is_asked_once_its_handlers_can_be_back() {
+    for stop in [leave, crash] {
+        let (mut cluster, id) = start(rolling());
+        stop(&mut cluster, 2);
+        answer(&mut cluster, 1, id);
+        assert_eq!(outcomes(&replies(&cluster.run(TIMEOUT / 2))), [OK]);
+        cluster.start(2);
+        assert!(cluster.run(RESTART_GRACE).is_empty());
+        assert_eq!(asked(&cluster.run(2 * SECOND)), [2]);
+        answer(&mut cluster, 2, id);
+        assert_eq!(outcomes(&cluster.finish().0), [OK]);
+    }
+}
+
+#[test]
+fn member_that_returns_just_before_its_deadline_is_asked() {
+    let (mut cluster, id) = start(rolling());
+    leave(&mut cluster, 2);
+    answer(&mut cluster, 1, id);
+    cluster.run(TIMEOUT - SECOND);
+    cluster.start(2);
+    assert_eq!(asked(&cluster.run(SECOND)), [2]);
+}
+
+#[test]
+fn member_that_does_not_return_is_skipped_with_the_cause() {
+    for (stop, cause) in [(leave as fn(&mut Cluster, u32), Cause::Left), (crash, Cause::Unreachable)] {
+        let (mut cluster, id) = start(rolling());
+        stop(&mut cluster, 2);
+        answer(&mut cluster, 1, id);
+        let (replies, _) = cluster.finish();
+        assert_eq!(outcomes(&replies), [OK, ("skipped", Some(cause))]);
+        assert!((TIMEOUT..TIMEOUT + SECOND).contains(&replies[1].elapsed), "{replies:?}");
+    }
+}
+
+#[test]
+fn member_that_accepts_no_connection_was_never_asked() {
+    let mut cluster = Cluster::new(3, 1, &[]);
+    cluster.world.block_tcp(1);
+    cluster.ask(0, Query::new(ECHO).member("node-001"));
+    assert_eq!(outcomes(&cluster.finish().0), [("skipped", Some(Cause::Unreachable))]);
+}
+
+#[test]
+fn paused_asker_does_not_report_that_an_unasked_member_may_have_run() {
+    let mut cluster = Cluster::new(3, 1, &[]);
+    cluster.world.unplug(1);
+    cluster.ask(0, Query::new(ECHO).member("node-001").timeout(SECOND));
+    cluster.world.pause(0, 2 * ANSWER_GRACE);
+    assert_eq!(outcomes(&cluster.finish().0), [("skipped", Some(Cause::Unreachable))]);
+}
+
+#[test]
+fn member_that_leaves_during_its_run_may_have_run() {
+    let (mut cluster, _) = start(Query::new("slow").member("node-001").timeout(TIMEOUT));
+    leave(&mut cluster, 1);
+    assert_eq!(outcomes(&cluster.finish().0), [("silent", Some(Cause::Left))]);
+}
+
+#[test]
+fn restart_during_a_run_is_reported_at_once_and_the_member_keeps_its_turn() {
+    for stop in [leave, crash, |_: &mut Cluster, _| {}] {
+        let (mut cluster, id) = start(rolling());
+        let deadline = cluster.world.now() - SECOND + TIMEOUT;
+        stop(&mut cluster, 1);
+        cluster.start(1);
+        let log = cluster.run(2 * SECOND);
+        assert_eq!(outcomes(&replies(&log)), [("silent", Some(Cause::Restarted))]);
+        assert!(asked(&log).is_empty());
+        assert!(cluster.run(deadline + ANSWER_GRACE - SECOND / 10 - cluster.world.now()).is_empty());
+        assert_eq!(asked(&cluster.run(SECOND)), [2]);
+        answer(&mut cluster, 2, id);
+        assert_eq!(outcomes(&cluster.finish().0), [OK]);
+    }
+}
+
+#[test]
+fn restart_during_a_run_ends_the_query_if_no_member_waits() {
+    for query in [Query::new("slow").member("node-001").timeout(TIMEOUT), rolling().stop_on_failure()] {
+        let (mut cluster, _) = start(query);
+        cluster.start(1);
+        assert!(has_finished(&cluster.run(2 * SECOND)));
+        assert_eq!(cluster.world.protocol(0).queries_in_progress(), 0);
+    }
+}
+
+#[test]
+fn cancellation_ends_a_query_that_waits_for_the_turn_of_a_restarted_member() {
+    let (mut cluster, id) = start(rolling());
+    cluster.start(1);
+    cluster.run(2 * SECOND);
+    cluster.world.command(0, |full, cx| full.cancel_query(cx, id));
+    let log = cluster.run(SECOND);
+    assert_eq!(outcomes(&replies(&log)), [("skipped", None)]);
+    assert!(has_finished(&log));
+    assert!(cluster.run(2 * TIMEOUT).is_empty());
+}
+
+#[test]
+fn change_of_tags_during_a_run_is_not_a_restart() {
+    let (mut cluster, id) = start(Query::new("slow").member("node-001").timeout(TIMEOUT));
+    let tags = Tags::from_iter([("version", "2")]);
+    cluster.world.command(1, |full, cx| full.set_tags(cx, tags)).unwrap();
+    assert!(cluster.run(5 * SECOND).is_empty());
+    answer(&mut cluster, 1, id);
+    assert_eq!(outcomes(&cluster.finish().0), [OK]);
+}
