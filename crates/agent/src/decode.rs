@@ -142,6 +142,5 @@ fn line(found: &Datagram, decoded: &Decoded) -> String {
         None => "sealed".into(),
     };
     let error = decoded.unreadable.as_ref().map(|error| format!("; {error}")).unwrap_or_default();
-    let line_text = format!("{}: {messages}{error}", parts.join("  "));
-    line_text.chars().map(|c| if c.is_control() { c.escape_default().to_string() } else { c.to_string() }).collect()
+    crate::text::sanitize(&format!("{}: {messages}{error}", parts.join("  ")))
 }

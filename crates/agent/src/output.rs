@@ -2,6 +2,7 @@
 
 use crate::cli::{Cli, Format};
 use crate::files::UnusableFile;
+use crate::text::sanitize_json;
 use anyhow::{Context, Result};
 use clap::CommandFactory;
 use clap::error::ErrorKind;
@@ -51,7 +52,7 @@ pub(crate) fn checked<T>(written: io::Result<T>) -> T {
 
 /// Prints a result as one line of JSON.
 pub(crate) fn json(value: &impl Serialize) {
-    println!("{}", serde_json::to_string(value).expect("plain data serializes to JSON"));
+    println!("{}", sanitize_json(&serde_json::to_string(value).expect("plain data serializes to JSON")));
 }
 
 /// Prints a usage error and exits with code 2.

@@ -79,13 +79,13 @@ pub(super) fn text(command: &Client, body: &Value) -> Result<(), Failure> {
 pub(super) fn stream_line(event: &Activity) -> String {
     let (kind, name, why) = (&event.kind, or_empty(&event.name), or_empty(&event.why));
     let member = event.member.as_ref().map(|member| format!("{} {}", member.name, first(&member.addresses))).unwrap_or_default();
-    let (node, value) = (sanitize(or_empty(&event.node)), sanitize(or_empty(&event.value)));
+    let (node, value) = (or_empty(&event.node), or_empty(&event.value));
     let (key, missed) = (state::key(&event.namespace, or_empty(&event.key)), event.missed.unwrap_or_default());
-    match kind {
+    let line = match kind {
         Kind::Event => {
             let payload = event.payload.as_deref().unwrap_or(or_empty(&event.payload_base64));
             let late = if event.late == Some(true) { " (late)" } else { "" };
-            format!("event {name} from {}{late}: {}", or_empty(&event.from), sanitize(payload))
+            format!("event {name} from {}{late}: {payload}", or_empty(&event.from))
         }
         Kind::Infection => format!("infection {} {}", or_empty(&event.id), plain(&event.state)),
         Kind::State if event.namespace.is_some() => format!("state {key}={value} by {node}"),
@@ -97,11 +97,12 @@ pub(super) fn stream_line(event: &Activity) -> String {
         Kind::Missed => format!("missed: {missed} events never reached this agent"),
         Kind::Lagged if event.restarted == Some(true) => "lagged: the agent was restarted".into(),
         Kind::Lagged => format!("lagged: {missed} missed"),
-        Kind::RingDiffers => format!("ring-differs {}: {why}", sanitize(name)),
+        Kind::RingDiffers => format!("ring-differs {name}: {why}"),
         Kind::Mismatch => format!("mismatch: {} {why}", or_empty(&event.address)),
         Kind::JoinFailed => format!("join-failed: {} {why}", [&event.address, &event.seed].map(or_empty).join(" ").trim()),
         _ => format!("{kind} {name}").trim_end().into(),
-    }
+    };
+    sanitize(&line)
 }
 
 fn members(all: &[Member]) {
@@ -288,6 +289,8 @@ mod tests {
         assert_eq!(line(event), "event deploy from a: v2\\n\\u{1b}[2J");
         let up = json!({ "kind": "up", "member": { "name": "b", "addresses": ["127.0.0.1:1"] } });
         assert_eq!(line(up), "up b 127.0.0.1:1");
+        let reordered = json!({ "kind": "event", "name": "x\u{202e}", "from": "a\u{200f}", "payload": "" });
+        assert_eq!(line(reordered), "event x\\u{202e} from a\\u{200f}: ");
         assert_eq!(line(json!({ "kind": "isolated" })), "isolated");
         let own = json!({ "kind": "state", "node": "b", "key": "load", "value": "1" });
         assert_eq!(line(own), "state b load=1");

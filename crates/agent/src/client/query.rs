@@ -1,7 +1,7 @@
 //! `bruit query`: runs a query and prints each member's result as it arrives.
 
 use super::http::{EventStream, decode};
-use super::print::query as text;
+use super::print::{query as text, sanitize};
 use super::{AGENT_STOPPED, Failure, Request, find};
 use crate::cli::{Format, QueryCommand};
 use crate::exit;
@@ -30,7 +30,7 @@ pub(super) async fn run(command: &QueryCommand, agent: Option<&str>, format: For
         signal(SignalKind::interrupt()).map_err(|e| Failure::new(exit::FAILED, format!("cannot listen for signals: {e}")))?;
     let mut report = None;
     let query = async {
-        let mut events = socket.request_stream(&request, None).await?;
+        let mut events = socket.request_stream(&request, None).await.map_err(sanitize_failure)?;
         let (first, QueryEvent::Start(start)) = next(&mut events).await? else {
             return Err(Failure::new(exit::FAILED, "the agent's response does not begin with the addressed members"));
         };
@@ -49,6 +49,12 @@ pub(super) async fn run(command: &QueryCommand, agent: Option<&str>, format: For
     };
     printer.finish().await;
     outcome.map_err(|failure| with_note(failure, &text::unknown(&pending, command.parallel)))
+}
+
+/// Escapes a refusal, which may name members.
+fn sanitize_failure(failure: Failure) -> Failure {
+    let lines: Vec<String> = failure.text.lines().map(sanitize).collect();
+    Failure { text: lines.join("\n"), ..failure }
 }
 
 fn with_note(failure: Failure, note: &str) -> Failure {
