@@ -83,6 +83,15 @@ keywords! {
     }
 }
 
+keywords! {
+    /// What happened to a member that is `silent` or `skipped`.
+    pub enum Cause {
+        Unreachable = "unreachable",
+        Left = "left",
+        Restarted = "restarted",
+    }
+}
+
 /// The result of a query on one member.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
@@ -92,6 +101,9 @@ pub struct QueryResult {
     pub node: String,
     /// `ok` and `failed` are a handler's answer. After `silent`, the query may have run. After the others, it did not.
     pub outcome: Outcome,
+    /// Why the member is `silent` or `skipped`, if that is due to the member and is known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cause: Option<Cause>,
     /// The handler's exit code, or null if it reported none.
     pub exit_code: Option<i32>,
     /// The reason for a failure, if one was reported.
@@ -132,7 +144,7 @@ pub struct OutcomeCounts {
     pub unsupported: usize,
     /// The member refused the query because it is overloaded.
     pub busy: usize,
-    /// The member did not answer in time.
+    /// The member was asked and did not answer.
     pub silent: usize,
     /// The member was not asked.
     pub skipped: usize,

@@ -201,15 +201,46 @@ fn expired_query_cannot_be_claimed() {
 }
 
 #[test]
-fn paused_member_is_silent_and_does_not_start_the_query_later() {
+fn paused_member_is_never_asked_and_does_not_start_the_query_later() {
     let machine = Machine::new();
     let [_a, paused, _c] = start_three_with(&machine, &["--profile", "wan"]);
     let mut b = Handler::register(&machine, "b");
     assert_next_query_is_new(&machine, &mut b);
     paused.signal("-STOP");
-    assert_contains(&finish(ask(&machine, "deploy --node b --timeout 200ms"), 5).stdout, &["b: silent"]);
+    assert_contains(
+        &finish(ask(&machine, "deploy --node b --timeout 200ms"), 5).stdout,
+        &["b: skipped; unreachable", "never asked"],
+    );
     paused.signal("-CONT");
     assert_next_query_is_new(&machine, &mut b);
+}
+
+#[test]
+fn member_that_returns_is_asked_and_its_restart_during_the_run_is_reported_at_once() {
+    let machine = Machine::new();
+    let [a, _b, c] = start_three(&machine);
+    let seed = machine.json(&["info", "--agent", "a"])["bound"].as_str().unwrap().to_owned();
+    let address = machine.json(&["info", "--agent", "c"])["bound"].as_str().unwrap().to_owned();
+    let mut b = Handler::register(&machine, "b");
+    let query = ask(&machine, "deploy --node b --node c --parallel 1 -o json");
+    let running = b.claim();
+    c.signal("-TERM");
+    c.wait();
+    machine.wait_for_status("a", "c", "left");
+
+    assert_eq!(b.post(&running, "answer", &json!({})).0, 200);
+    wait::until("the turn of c has started", || get(&machine, "/metrics").1.contains("{outcome=\"ok\"} 1\n"));
+    // The asker is paused until the handler has registered, so that a slow machine cannot cause `no_handler`.
+    a.signal("-STOP");
+    let (c, _) = machine.start_at("c", &address, &["--join", &seed]);
+    let mut handler = Handler::register(&machine, "c");
+    a.signal("-CONT");
+    assert_eq!(handler.claim()["name"], "deploy");
+
+    drop(c);
+    let _c = machine.start_at("c", &address, &["--join", &seed]);
+    let results: Vec<Value> = events(query, 5)[1..3].iter().map(|x| json!([x["node"], x["outcome"], x["cause"]])).collect();
+    assert_eq!(json!(results), json!([["b", "ok", null], ["c", "silent", "restarted"]]));
 }
 
 #[test]

@@ -1,7 +1,8 @@
 //! The output of `bruit query`. Control characters from other nodes are escaped in both formats.
 
 use super::{millis, sanitize, sanitize_all};
-use bruit_api::query::{Outcome, OutcomeCounts, QueryResult, QueryStart};
+use crate::text::sanitize_json;
+use bruit_api::query::{Cause, Outcome, OutcomeCounts, QueryResult, QueryStart};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -19,7 +20,16 @@ pub(crate) fn result(result: &QueryResult) -> String {
         (Outcome::Ok, _) => format!("ok in {elapsed}"),
         (Outcome::Failed, Some(code)) => format!("failed with exit code {code} in {elapsed}"),
         (Outcome::Failed, None) => format!("failed in {elapsed}"),
-        (Outcome::Silent, _) => format!("silent for {elapsed}; the query may have run"),
+        (Outcome::Silent, _) => match &result.cause {
+            Some(Cause::Restarted) => format!("silent; restarted after {elapsed}; the query may have run"),
+            Some(Cause::Left) => format!("silent for {elapsed}; left after it was asked; the query may have run"),
+            _ => format!("silent for {elapsed}; the query may have run"),
+        },
+        (Outcome::Skipped, _) => match &result.cause {
+            Some(Cause::Left) => format!("skipped; left and did not return within {elapsed}; never asked"),
+            Some(cause) => format!("skipped; {cause} for {elapsed}; never asked"),
+            None => "skipped".into(),
+        },
         (Outcome::Busy, _) => "busy; the query did not run".into(),
         (Outcome::Unsupported, _) => "too old; its version does not support queries".into(),
         (outcome, _) => label(outcome).into(),
@@ -72,13 +82,9 @@ pub(crate) fn unknown(pending: &BTreeSet<String>, parallel: Option<u32>) -> Stri
     format!("the query may have run, or may still be running, on these members without a result{order}: {}", names.join(", "))
 }
 
-/// Formats an event as one line of JSON. It also escapes the control characters that JSON allows in a string.
+/// Formats an event as one line of JSON.
 pub(crate) fn json_line(event: &Value) -> String {
-    let mut line = String::new();
-    for c in event.to_string().chars() {
-        if c.is_control() { line += &format!("\\u{:04x}", u32::from(c)) } else { line.push(c) }
-    }
-    line + "\n"
+    sanitize_json(&event.to_string()) + "\n"
 }
 
 #[cfg(test)]
@@ -98,6 +104,30 @@ mod tests {
         let line = json_line(&event);
         assert!(!line.trim_end().contains(char::is_control), "{line:?}");
         assert_eq!(serde_json::from_str::<Value>(&line).unwrap(), event);
+    }
+
+    #[test]
+    fn direction_controls_are_escaped_in_both_formats() {
+        let event = json!({ "node": "a\u{200f}", "outcome": "ok", "elapsed_ms": 1, "output": "\u{202e}ko\u{61c}" });
+        assert_eq!(result(&serde_json::from_value(event.clone()).unwrap()), "a\\u{200f}: ok in 1ms\n  \\u{202e}ko\\u{61c}\n");
+        let line = json_line(&event);
+        assert!(line.is_ascii(), "{line:?}");
+        assert_eq!(serde_json::from_str::<Value>(&line).unwrap(), event);
+    }
+
+    #[test]
+    fn result_names_the_cause_and_whether_the_query_may_have_run() {
+        for (outcome, cause, expected) in [
+            ("skipped", None, "a: skipped\n"),
+            ("skipped", Some("unreachable"), "a: skipped; unreachable for 2s; never asked\n"),
+            ("skipped", Some("left"), "a: skipped; left and did not return within 2s; never asked\n"),
+            ("silent", None, "a: silent for 2s; the query may have run\n"),
+            ("silent", Some("left"), "a: silent for 2s; left after it was asked; the query may have run\n"),
+            ("silent", Some("restarted"), "a: silent; restarted after 2s; the query may have run\n"),
+        ] {
+            let event = json!({ "node": "a", "outcome": outcome, "cause": cause, "elapsed_ms": 2_000 });
+            assert_eq!(result(&serde_json::from_value(event).unwrap()), expected);
+        }
     }
 
     #[test]

@@ -77,12 +77,13 @@ impl Drop for Results {
     }
 }
 
-fn describe(Reply { node, outcome, elapsed, .. }: Reply) -> QueryResult {
+fn describe(Reply { node, outcome, cause, elapsed, .. }: Reply) -> QueryResult {
     let answer = outcome.answer();
     let (output, output_base64) = answer.map(|answer| bytes::encode(&answer.output, usize::MAX)).unwrap_or_default();
     QueryResult {
         node,
         outcome: outcome.name().into(),
+        cause: cause.map(|cause| cause.name().into()),
         exit_code: answer.and_then(|answer| answer.exit_code),
         error: answer.and_then(|answer| answer.error.clone()),
         output,
