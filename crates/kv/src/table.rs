@@ -77,12 +77,13 @@ impl Entry {
         }
     }
 
-    /// Returns the node time until which a stale replica could still resurrect this version or an older one.
+    /// Returns the node time until which a stale replica could still resurrect this version or an older one. It excludes
+    /// the grace period, which would otherwise accumulate as entries inherit each other's horizon.
     fn horizon(&self) -> u64 {
         match self {
             Entry::Value(row) => row.lifetime().map_or(NEVER, |lifetime| lifetime.until.max(lifetime.horizon)),
             Entry::Tombstone(_) => NEVER,
-            Entry::ExpiringTombstone(tombstone) => tombstone.1,
+            Entry::ExpiringTombstone(tombstone) => tombstone.1.saturating_sub(TOMBSTONE_GRACE_MS),
         }
     }
 
@@ -363,8 +364,7 @@ impl Table {
                     let lifetime = row.lifetime().map(|lifetime| Lifetime { horizon: lifetime.horizon.max(horizon), ..lifetime });
                     Entry::Value(row.with_lifetime(lifetime))
                 }
-                Entry::ExpiringTombstone(expiring) if horizon == NEVER => Entry::Tombstone(expiring.0),
-                Entry::ExpiringTombstone(expiring) => Entry::ExpiringTombstone(Box::new((expiring.0, expiring.1.max(horizon)))),
+                Entry::ExpiringTombstone(_) if horizon > entry.horizon() => tombstone(entry.version(), horizon),
                 other => other,
             };
         }

@@ -9,3 +9,4 @@ mod conformance;
 mod handover;
 mod merge;
 mod sync;
+mod tombstones;
