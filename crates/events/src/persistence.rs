@@ -41,7 +41,7 @@ pub(crate) struct Persistence {
     horizon: Option<Stamp>,
     /// The number of stamps that the marker records, or [`MIN_STAMPS`] if it records none.
     recorded_len: usize,
-    /// Whether this process has persisted the restored stamps again.
+    /// Whether this process has persisted the restored stamps and marker again.
     has_rewritten: bool,
     /// For each origin, the newest event that was dropped from `stamps` or that a peer reported.
     anchors: BTreeMap<PeerId, Stamp>,
@@ -131,9 +131,12 @@ impl Persistence {
             self.recorded_len = len;
             self.put.insert(marker);
         }
-        // Some restored stamps may only have been written ahead, and a driver may keep fewer such keys than the window holds.
-        if len > MIN_STAMPS && !std::mem::replace(&mut self.has_rewritten, true) {
-            self.put.extend(&self.stamps);
+    }
+
+    /// Adds the restored rows to the first batch. Some may only have been written ahead, and a driver overwrites such keys.
+    fn rewrite_restored(&mut self) {
+        if !std::mem::replace(&mut self.has_rewritten, true) {
+            self.put.extend(self.stamps.iter().chain(&self.marker));
         }
     }
 
@@ -286,6 +289,7 @@ impl<S: Spread> Events<S> {
             return;
         };
         persistence.record_len();
+        persistence.rewrite_restored();
         let (put, delete) = (std::mem::take(&mut persistence.put), std::mem::take(&mut persistence.delete));
         let mut batch: Batch = put.iter().map(|stamp| (encode_key(stamp), Some(persistence.value_of(stamp)))).collect();
         batch.extend(delete.iter().map(|stamp| (encode_key(stamp), None)));

@@ -309,8 +309,11 @@ fn power_cut(script: &mut Script<'_>) {
     }
     script.wait(1500..4000);
     if script.rng.bool() {
-        victims.iter().for_each(|node| script.restart(node));
-        script.wait(300..1500);
+        for node in victims.iter() {
+            script.steps.push(Step::Publish(node));
+            script.restart(node);
+        }
+        script.wait(300..3000);
     }
     script.each(victims, Kill);
     script.each(victims, PowerCut);

@@ -10,7 +10,7 @@ mod writer;
 use bruit_proto::{Batch, PersistError, Receipt, Restored, SortedRows};
 use bruit_store::{Damage, Medium, Options, Table};
 use directory::unsupported_version;
-pub(crate) use directory::{Directory, LOCK_FILE, is_displaced, verify_identity};
+pub(crate) use directory::{Directory, LOCK_FILE, is_displaced, sync as sync_directory, verify_identity};
 use files::Files;
 pub(crate) use files::LOG_INTERVAL;
 use std::io::{self, ErrorKind};

@@ -9,11 +9,13 @@
 //! slot   checksum 4 | key length 1 | key, padded with zeros to 27
 //! ```
 //!
-//! Each write ends with an empty slot, which marks where the next process continues.
+//! Each write ends with an empty slot, which marks where the next process continues. That process syncs the file once, when it
+//! reads the keys.
 //!
 //! A file that was deleted or replaced is created again. A failed write is logged, and reported like a failure of a log.
 
-use crate::runtime::disk::{LOCK_FILE, LOG_INTERVAL, LogReporter, VERIFY_INTERVAL, is_displaced, receive, verify_identity};
+use crate::runtime::disk::{LOCK_FILE, LOG_INTERVAL, LogReporter, VERIFY_INTERVAL};
+use crate::runtime::disk::{is_displaced, receive, sync_directory, verify_identity};
 use bruit_proto::mix;
 use bruit_stacks::events::MaxRate;
 use std::collections::VecDeque;
@@ -72,9 +74,22 @@ fn read_slots(path: &Path) -> Vec<Slot> {
     bytes.as_chunks().0.to_vec()
 }
 
-/// Returns the keys that earlier processes wrote in this data directory. Blocks.
+/// Returns the keys that earlier processes wrote in this data directory, and makes them durable. Blocks.
+///
+/// After a crash the newest keys are only in the page cache, and a protocol cannot tell them from the rows that it persisted.
 pub(crate) fn recover(dir: &Path) -> Vec<Vec<u8>> {
-    read_slots(&dir.join(FILE_NAME)).iter().filter_map(decode).map(<[u8]>::to_vec).collect()
+    let path = dir.join(FILE_NAME);
+    let keys: Vec<Vec<u8>> = read_slots(&path).iter().filter_map(decode).map(<[u8]>::to_vec).collect();
+    let sync = || {
+        File::options().write(true).open(&path)?.sync_data()?;
+        sync_directory(dir)
+    };
+    if !keys.is_empty()
+        && let Err(error) = sync()
+    {
+        warn!(target: LOG_TARGET, operation = "sync", file = %path.display(), %error, "a disk operation failed");
+    }
+    keys
 }
 
 /// Returns whether a recurring problem is due to be logged again, and if so records the time in `last`.

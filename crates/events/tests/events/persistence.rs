@@ -100,6 +100,27 @@ fn persisted_stamps_are_bounded_by_the_window() {
     assert!(before > 4_000 && cluster.delivered(2).is_empty(), "the persisted stamps must cover the peers' windows");
 }
 
+/// A driver restores write-ahead keys as rows with empty values, and overwrites them after some thousand more.
+#[test]
+fn rows_that_were_only_written_ahead_are_persisted_with_the_first_batch() {
+    let mut cluster = cluster_with_replay(2, 8);
+    cluster.net.break_disk(2, true);
+    cluster.publish(1, "written ahead");
+    cluster.run(1);
+    let stamp = cluster.net.disk(1).keys().last().expect("node 1 has persisted the event").clone();
+    let prefix = &stamp[..stamp.len() - 20];
+    let marker = [prefix, &2_u64.to_be_bytes(), &[0; 12]].concat();
+    let written_ahead = [stamp, marker];
+    assert!(!written_ahead.iter().any(|key| cluster.net.disk(2).contains_key(key)));
+    let mut restored = cluster.net.disk(2).clone();
+    restored.extend(written_ahead.clone().map(|key| (key, Vec::new())));
+    cluster.restart_with(2, 77, restored);
+    cluster.net.break_disk(2, false);
+    cluster.publish(1, "next");
+    cluster.run(5);
+    assert_eq!(written_ahead.map(|key| cluster.net.disk(2).contains_key(&key)), [true, true]);
+}
+
 #[test]
 fn failed_writes_are_retried_and_unreadable_rows_are_counted() {
     let mut cluster = cluster_with_replay(3, 4);

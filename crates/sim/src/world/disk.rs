@@ -14,8 +14,10 @@ const WRITE_AHEAD_KEYS: usize = 8_192;
 pub struct Disk {
     /// Created on first use, because most simulations persist nothing.
     table: Option<Box<Table<Memory>>>,
-    /// The latest write-ahead keys. They survive a crash of the process, but not a power cut.
+    /// The latest write-ahead keys. They survive a crash of the process.
     write_ahead: VecDeque<Vec<u8>>,
+    /// The write-ahead keys that the latest process found and synced at its start. Only these survive a power cut.
+    synced_write_ahead: VecDeque<Vec<u8>>,
     full: bool,
     damaged: u32,
     damage_marker: Option<Vec<u8>>,
@@ -83,7 +85,7 @@ impl Disk {
 
     /// Drops everything that was not synced.
     pub(crate) fn cut_power(&mut self) {
-        self.write_ahead.clear();
+        self.write_ahead.clone_from(&self.synced_write_ahead);
     }
 
     /// Writes part of a batch, as when the process ends during the write.
@@ -91,8 +93,9 @@ impl Disk {
         self.table().tear(batch, rng);
     }
 
-    /// Reopens the table from its log, as a starting process does.
+    /// Syncs the write-ahead keys and reopens the table from its log, as a starting process does.
     pub(crate) fn open(&mut self) {
+        self.synced_write_ahead.clone_from(&self.write_ahead);
         let Some(table) = &mut self.table else { return };
         let medium = std::mem::take(table.medium_mut());
         let options = Options { damage_marker: self.damage_marker.clone(), ..Options::default() };

@@ -279,6 +279,19 @@ fn a_disk_outlives_its_process_unless_it_is_wiped() {
     assert_eq!(world.protocol(0).log, ["stored Err(PersistError)"]);
 }
 
+#[test]
+fn a_write_ahead_key_survives_a_power_cut_once_a_process_has_recovered_it() {
+    let mut world = world(1, 1, Links::default());
+    world.command(0, |_, cx| cx.write_ahead(b"recovered".to_vec()));
+    world.kill(0);
+    world.start(0);
+    world.command(0, |_, cx| cx.write_ahead(b"unsynced".to_vec()));
+    world.unplug(0);
+    let restored = world.disk(0).restored();
+    assert!(restored.get(b"recovered").is_some());
+    assert!(restored.get(b"unsynced").is_none());
+}
+
 const SERVICE_TIME: Duration = Duration::from_millis(20);
 
 /// Returns the times at which node 1 receives datagrams, in a two-node world where `fault` is injected after one second.

@@ -31,6 +31,9 @@ impl Directory {
         create(&path)?;
         let name = path.join(LOCK_FILE);
         let created = !name.try_exists()?;
+        if created {
+            sync_ancestors(&path);
+        }
         let mut lock = File::options().create(true).truncate(false).read(true).write(true).open(name)?;
         match lock.try_lock() {
             Ok(()) => {}
@@ -137,6 +140,14 @@ fn create(dir: &Path) -> io::Result<()> {
     std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
     builder.create(dir)?;
     missing.iter().filter_map(|created| created.parent()).try_for_each(sync)
+}
+
+/// Makes the path of a directory durable before its first use. Whoever created it may not have synced it, for example a process
+/// that was killed. An ancestor may be on a file system that cannot be synced, so failures are ignored.
+fn sync_ancestors(dir: &Path) {
+    for ancestor in dir.ancestors().skip(1) {
+        let _ = sync(ancestor);
+    }
 }
 
 /// Syncs a directory, which makes the creation or renaming of its entries durable.
