@@ -6,12 +6,14 @@ mod availability;
 mod builder;
 mod copies;
 pub(crate) mod events;
+pub(crate) mod handlers;
 mod keys;
 pub(crate) mod kv;
 mod queries;
 pub(crate) mod reception;
 mod register;
 pub(crate) mod ring;
+mod sent;
 pub(crate) mod services;
 pub(crate) mod state;
 mod timeline;
@@ -42,6 +44,13 @@ pub(crate) enum Rule {
     EventLoss,
     EventIntegrity,
     EventOrder,
+    EventFifo,
+    HandlerOnce,
+    HandlerOrder,
+    HandlerBacklog,
+    HandlerLoss,
+    HandlerLastVersion,
+    HandlerProcess,
     StateConvergence,
     StateOwner,
     RingOwner,
@@ -88,6 +97,13 @@ impl Rule {
             Rule::EventLoss => ("event-loss", "a member counts each event as missed that it lacks and no peer retains"),
             Rule::EventIntegrity => ("event-integrity", "a node delivers only unaltered events that were sent to it"),
             Rule::EventOrder => ("event-order", "an event has a higher Lamport time than those that its sender had delivered"),
+            Rule::EventFifo => ("event-fifo", "the events of one process arrive in the order sent, or are marked as late"),
+            Rule::HandlerOnce => ("handler-once", "a handler runs a version at most once, whatever happens to its agent"),
+            Rule::HandlerOrder => ("handler-order", "the versions of one sending process that a handler runs increase"),
+            Rule::HandlerBacklog => ("handler-backlog", "a handler runs a backlog in Lamport order"),
+            Rule::HandlerLoss => ("handler-loss", "a handler runs each retained version, unless it is late or interrupted"),
+            Rule::HandlerLastVersion => ("handler-last-version", "after the faults end, every handler ends on the last version"),
+            Rule::HandlerProcess => ("handler-process", "a handler passes payloads on, and exits exactly when it is asked to"),
             Rule::StateConvergence => ("state-convergence", "after the faults end, all peers show the state of its owner"),
             Rule::StateOwner => ("state-owner", "a node publishes exactly the keys that were set in its current process"),
             Rule::RingOwner => ("ring-owner", "a lookup names the slot and the owner that follow from the members of the ring"),
@@ -165,6 +181,7 @@ pub(crate) fn run(history: &History) -> Verdict {
     for check in [
         kv::check,
         events::check,
+        handlers::check,
         state::check,
         ring::check,
         aggregates::check,

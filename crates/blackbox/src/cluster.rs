@@ -120,6 +120,20 @@ pub(crate) fn handler_log(node: Node) -> PathBuf {
     node_file(node, "handler.log")
 }
 
+/// The log of a node's event handler. Like the handler's other files, it is not on the node's disk.
+pub(crate) fn deploy_log(node: Node) -> PathBuf {
+    node_file(node, "deploy.log")
+}
+
+pub(crate) fn deploy_cursor(node: Node) -> PathBuf {
+    node_file(node, "deploy.cursor")
+}
+
+/// The file to which the command of a node's event handler appends each version.
+pub(crate) fn deploy_output(node: Node) -> PathBuf {
+    node_file(node, "deploy.output")
+}
+
 pub(crate) fn key_file() -> PathBuf {
     Path::new(ROOT).join("cluster.key")
 }
@@ -153,10 +167,11 @@ pub(crate) fn probe() -> Result<()> {
     Disk::of(Node(0), false).create()
 }
 
-/// Copies the logs and the data directories out of the sandbox.
+/// Copies the logs, the handlers' files and the data directories out of the sandbox.
 pub(crate) fn save_files(layout: &Layout, dir: &Path) -> Result<()> {
-    for log in layout.nodes.iter().flat_map(|node| [node_file(node, "log"), handler_log(node)]).filter(|log| log.exists()) {
-        fs::copy(&log, dir.join(log.strip_prefix(ROOT)?))?;
+    let files = |node| [node_file(node, "log"), handler_log(node), deploy_log(node), deploy_cursor(node), deploy_output(node)];
+    for file in layout.nodes.iter().flat_map(files).filter(|file| file.exists()) {
+        fs::copy(&file, dir.join(file.strip_prefix(ROOT)?))?;
     }
     let data_dir = |node| Disk::of(node, layout.on_ext4.contains(node)).data_dir();
     layout.disks.iter().try_for_each(|node| disk::copy_dir(&data_dir(node), &dir.join(format!("{node}.data"))))

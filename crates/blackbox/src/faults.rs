@@ -247,6 +247,9 @@ impl<'a> Nemesis<'a> {
     /// Applies a fault and records it. The record of a lost copy follows the exit of its process and precedes the next start,
     /// which the checker relies on.
     fn inject(&mut self, fault: Fault) -> Outcome {
+        for workload in self.workloads {
+            workload.before_fault(self.cx, fault);
+        }
         let start = self.cx.history.now();
         let cluster = &mut self.cluster;
         match fault {

@@ -3,6 +3,7 @@
 pub(crate) mod aggregates;
 pub(crate) mod availability;
 pub(crate) mod events;
+pub(crate) mod handlers;
 pub(crate) mod keys;
 pub(crate) mod kv;
 pub(crate) mod queries;
@@ -41,6 +42,7 @@ pub(crate) enum Event {
     Cluster(ClusterEvent),
     Kv(kv::Event),
     Events(events::Event),
+    Handlers(handlers::Event),
     State(state::Event),
     Ring(ring::Event),
     Aggregates(aggregates::Event),
@@ -107,6 +109,7 @@ impl History {
                 Event::Cluster(_) | Event::Keys(_) | Event::Reception(_) | Event::Availability(_) => continue,
                 Event::Kv(event) => (&mut operations, event.kind()),
                 Event::Events(event) => (&mut operations, event.kind()),
+                Event::Handlers(event) => (&mut operations, event.kind()),
                 Event::State(event) => (&mut operations, event.kind()),
                 Event::Ring(event) => (&mut operations, event.kind()),
                 Event::Aggregates(event) => (&mut operations, event.kind()),
@@ -129,6 +132,7 @@ impl fmt::Display for Entry {
             Event::Cluster(event) => write!(f, "** {event:?}"),
             Event::Kv(event) => event.fmt(f),
             Event::Events(event) => event.fmt(f),
+            Event::Handlers(event) => event.fmt(f),
             Event::State(event) => event.fmt(f),
             Event::Ring(event) => write!(f, "ring {event:?}"),
             Event::Aggregates(event) => write!(f, "aggregate {event:?}"),

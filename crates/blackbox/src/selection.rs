@@ -11,11 +11,20 @@ pub(crate) enum Feature {
     Aggregates,
     Queries,
     Services,
+    Handlers,
 }
 
 impl Feature {
-    pub(crate) const ALL: [Feature; 7] =
-        [Feature::Kv, Feature::Events, Feature::State, Feature::Ring, Feature::Aggregates, Feature::Queries, Feature::Services];
+    pub(crate) const ALL: [Feature; 8] = [
+        Feature::Kv,
+        Feature::Events,
+        Feature::State,
+        Feature::Ring,
+        Feature::Aggregates,
+        Feature::Queries,
+        Feature::Services,
+        Feature::Handlers,
+    ];
 
     pub(crate) fn name(self) -> &'static str {
         match self {
@@ -26,6 +35,7 @@ impl Feature {
             Feature::Aggregates => "aggregates",
             Feature::Queries => "queries",
             Feature::Services => "services",
+            Feature::Handlers => "handlers",
         }
     }
 }

@@ -3,6 +3,7 @@
 mod aggregates;
 pub(crate) mod availability;
 mod events;
+mod handlers;
 mod kv;
 mod queries;
 pub(crate) mod reception;
@@ -11,6 +12,7 @@ mod services;
 mod state;
 
 use crate::client::Client;
+use crate::faults::Fault;
 use crate::history::Recorder;
 use crate::history::reception::Publication;
 use crate::node::Node;
@@ -19,7 +21,7 @@ use crate::process::{DEADLINE, poll};
 use crate::selection::Feature;
 use anyhow::Result;
 use fastrand::Rng;
-use std::sync::{Condvar, Mutex, MutexGuard};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::time::Duration;
 
 /// The pause between two attempts to observe a settled state.
@@ -47,6 +49,9 @@ pub(crate) trait Workload: Sync {
     /// Follows a node's streams or serves its requests, on a thread of its own, until [`Context::is_stopped`].
     fn follow(&self, _cx: &Context, _node: Node) {}
 
+    /// Called just before a fault is injected.
+    fn before_fault(&self, _cx: &Context, _fault: Fault) {}
+
     /// Called as soon as a restarted node passes `/readyz`.
     fn on_ready(&self, _cx: &Context, _node: Node) {}
 
@@ -72,15 +77,17 @@ pub(crate) trait Workload: Sync {
 }
 
 pub(crate) fn create(features: &[Feature], layout: &Layout) -> Result<Vec<Box<dyn Workload>>> {
+    let sender = Arc::new(events::Sender::default());
     let create = |feature: &Feature| -> Result<Box<dyn Workload>> {
         Ok(match feature {
             Feature::Kv => Box::new(kv::KvWorkload::new(layout)),
-            Feature::Events => Box::new(events::EventsWorkload::new(layout)),
+            Feature::Events => Box::new(events::EventsWorkload::new(layout, Arc::clone(&sender))),
             Feature::State => Box::new(state::StateWorkload::default()),
             Feature::Ring => Box::new(ring::RingWorkload::new(layout)?),
             Feature::Aggregates => Box::new(aggregates::AggregatesWorkload),
             Feature::Queries => Box::new(queries::QueriesWorkload::new()?),
             Feature::Services => Box::new(services::ServicesWorkload::default()),
+            Feature::Handlers => Box::new(handlers::HandlersWorkload::new(layout, Arc::clone(&sender))?),
         })
     };
     features.iter().map(create).collect()

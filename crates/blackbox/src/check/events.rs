@@ -3,6 +3,7 @@
 #[cfg(test)]
 mod tests;
 
+use super::sent::{self, Sent};
 use super::{Rule, Timeline, Verdict, evidence};
 use crate::faults::Fault;
 use crate::history::events::{Account, Delivery, Event, Send, Serial};
@@ -34,6 +35,7 @@ struct Shortfall<'a> {
 pub(super) fn check(history: &History, timeline: &Timeline<'_>, verdict: &mut Verdict) {
     let checker = Checker::new(history, timeline);
     checker.check_deliveries(verdict);
+    checker.check_fifo(&sent::by_serial(history, timeline), verdict);
     history.nodes.iter().for_each(|node| checker.check_order(node, verdict));
     for (entry, event) in events(history) {
         let Event::Snapshot(accounts) = event else { continue };
@@ -98,6 +100,27 @@ impl<'a> Checker<'a> {
                 let entries = repeated.map(|(earlier, _)| earlier).into_iter().chain(self.timeline.recent_faults(entry));
                 evidence(format!("{node} delivered e{serial} twice"), entries.chain([entry]))
             });
+        }
+    }
+
+    /// Compares each delivery with the newest event of the same sending process that the node must remember having delivered.
+    fn check_fifo(&self, sends: &BTreeMap<Serial, Sent<'_>>, verdict: &mut Verdict) {
+        let mut newest: BTreeMap<_, (&Entry, &Delivery, &Sent<'_>)> = BTreeMap::new();
+        for &(entry, delivery) in &self.deliveries {
+            let Some(sent) = delivery.serial.and_then(|serial| sends.get(&serial)) else { continue };
+            let node = delivery.node;
+            let remembered = newest.get(&(node, sent.process)).copied().filter(|(earlier_entry, earlier, _)| {
+                earlier.session == delivery.session || !self.may_have_forgotten(node, earlier_entry.span, entry.span.end)
+            });
+            if let Some((earlier_entry, _, newer)) = remembered {
+                verdict.require(Rule::EventFifo, entry, delivery.is_late || !sent.precedes(newer), || {
+                    let finding = format!("{node} delivered e{} after e{}, and not as late", sent.send.serial, newer.send.serial);
+                    evidence(finding, self.timeline.recent_faults(entry).chain([sent.entry, newer.entry, earlier_entry, entry]))
+                });
+            }
+            if remembered.is_none_or(|(.., newer)| newer.entry.span.start < sent.entry.span.start) {
+                newest.insert((node, sent.process), (entry, delivery, sent));
+            }
         }
     }
 

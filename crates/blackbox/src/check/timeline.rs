@@ -39,6 +39,25 @@ impl<'a> Timeline<'a> {
         self.spans(move |event| matches!(event, ClusterEvent::Fault(Fault::Wipe(n)) | ClusterEvent::MemoryLost(n) if *n == node))
     }
 
+    /// The number of a node's restarts before the process that got a request, unless one of several can have got it.
+    pub(super) fn process(&self, node: Node, request: Span) -> Option<usize> {
+        let ended = self.stops(node).filter(|stop| stop.end < request.start).count();
+        let started = self.faults(Fault::Start(node)).filter(|start| start.start < request.end).count();
+        (ended == started).then_some(started)
+    }
+
+    /// Whether no network fault and no pause can have delayed a packet within `span`. A pause counts until the next healing.
+    pub(super) fn is_connected(&self, span: Span) -> bool {
+        use Fault::{BlockProbes, BlockTcp, BlockUdp, OneWayPartition, Partition, Pause, Throttle};
+        let mut delays = self.spans(|event| {
+            let ClusterEvent::Fault(fault) = event else { return false };
+            let is_firewall = matches!(fault, BlockProbes(_) | BlockUdp(_) | BlockTcp(_));
+            is_firewall || matches!(fault, Partition(..) | OneWayPartition { .. } | Throttle { .. } | Pause(_))
+        });
+        let is_over = |delay: Span| self.faults(Fault::Heal).any(|heal| delay.end < heal.end && heal.end < span.start);
+        delays.all(|delay| delay.start > span.end || is_over(delay))
+    }
+
     /// Whether no packet can have passed between two nodes within `span`, not even through a third node.
     pub(super) fn are_separated(&self, a: Node, b: Node, span: Span) -> bool {
         self.events.iter().any(|(entry, event)| {

@@ -14,6 +14,8 @@ pub(crate) struct Send {
     pub(crate) serial: Serial,
     /// The only addressee, or `None` for all members.
     pub(crate) to: Option<Node>,
+    /// Whether the handlers run it.
+    pub(crate) is_version: bool,
     pub(crate) outcome: Outcome,
 }
 
@@ -28,6 +30,8 @@ pub(crate) struct Delivery {
     /// `None` if the agent does not know the sender's name yet.
     pub(crate) from: Option<Node>,
     pub(crate) ltime: u64,
+    /// Whether the agent marked it as having arrived after a later event of its sender.
+    pub(crate) is_late: bool,
 }
 
 /// What the current process of a node reports while no client is sending.
@@ -65,14 +69,16 @@ impl Event {
 impl fmt::Display for Event {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Event::Send(Send { node, serial, to: None, outcome }) => write!(f, "{node} sends e{serial} -> {outcome:?}"),
-            Event::Send(Send { node, serial, to: Some(to), outcome }) => {
-                write!(f, "{node} sends e{serial} to {to} -> {outcome:?}")
+            Event::Send(Send { node, serial, to, is_version, outcome }) => {
+                let version = if *is_version { "version " } else { "" };
+                let to = to.map(|to| format!(" to {to}")).unwrap_or_default();
+                write!(f, "{node} sends {version}e{serial}{to} -> {outcome:?}")
             }
-            Event::Delivery(Delivery { node, session, serial, from, ltime }) => {
+            Event::Delivery(Delivery { node, session, serial, from, ltime, is_late }) => {
+                let late = if *is_late { " late" } else { "" };
                 let name = serial.map_or_else(|| "garbage".into(), |serial| format!("e{serial}"));
                 let from = from.map(|from| format!(" from {from}")).unwrap_or_default();
-                write!(f, "{node} delivers {name}{from} (ltime {ltime}, process {session})")
+                write!(f, "{node} delivers {name}{from}{late} (ltime {ltime}, process {session})")
             }
             Event::Snapshot(accounts) => {
                 f.write_str("snapshot of events")?;

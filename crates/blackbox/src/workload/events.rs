@@ -1,23 +1,22 @@
 //! The workload of user events. Clients send events at every node, and one reader for each node records its deliveries.
 
+mod sender;
+
+pub(super) use sender::{Request, Sender, VERSION_EVENT};
+
 use super::{Context, Workload, observe_until};
 use crate::check::events::is_accounted_for;
-use crate::client;
-use crate::history::events::{Account, Delivery, Event, Send, Serial};
+use crate::history;
+use crate::history::events::{Account, Delivery, Event, Serial};
 use crate::history::reception::Publication;
-use crate::history::{self, Outcome};
 use crate::node::Node;
 use crate::plan::Layout;
 use fastrand::Rng;
-use serde_json::{Value, json};
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread;
 use std::time::Duration;
 
-const SMALL_PAYLOAD: usize = 16;
-const MAX_PAYLOAD: usize = 512;
 /// The number of events in a flood. With the largest payload, they exceed the window of 1 MiB.
 const FLOOD_EVENTS: usize = 2200;
 /// The pause between two events of a flood.
@@ -28,7 +27,7 @@ const FROM_START: &str = "0.0";
 const RECONNECT_INTERVAL: Duration = Duration::from_millis(30);
 
 pub(super) struct EventsWorkload {
-    next_serial: AtomicU64,
+    sender: Arc<Sender>,
     readers: Vec<Mutex<Reader>>,
 }
 
@@ -42,25 +41,12 @@ struct Reader {
 }
 
 impl EventsWorkload {
-    pub(super) fn new(layout: &Layout) -> EventsWorkload {
-        EventsWorkload { next_serial: AtomicU64::new(1), readers: layout.nodes.iter().map(|_| Mutex::default()).collect() }
+    pub(super) fn new(layout: &Layout, sender: Arc<Sender>) -> EventsWorkload {
+        EventsWorkload { sender, readers: layout.nodes.iter().map(|_| Mutex::default()).collect() }
     }
 
     fn reader(&self, node: Node) -> MutexGuard<'_, Reader> {
         self.readers[node.0].lock().expect("no thread panics with the lock")
-    }
-
-    /// Sends and records an event, and returns its serial if the agent accepted it.
-    fn send(&self, cx: &Context, node: Node, to: Option<Node>, size: usize) -> Option<Serial> {
-        let (start, serial) = (cx.history.now(), self.next_serial.fetch_add(1, Ordering::Relaxed));
-        let mut body = json!({ "name": format!("e{serial}"), "payload": payload(serial, size) });
-        if let Some(to) = to {
-            body["node"] = to.to_string().into();
-        }
-        let outcome = client::outcome(&cx.client.send_json(node, "POST", "/v1/events", &body));
-        let is_accepted = outcome == Outcome::Acknowledged;
-        cx.history.record(start, history::Event::Events(Event::Send(Send { node, serial, to, outcome })));
-        is_accepted.then_some(serial)
     }
 
     fn follow_connection(&self, cx: &Context, node: Node, cursor: &mut String) {
@@ -79,10 +65,10 @@ impl EventsWorkload {
             if data["kind"] == "lagged" {
                 self.reader(node).dropped += data["missed"].as_u64().unwrap_or(0);
             } else if data["kind"] == "event" {
-                let is_intact =
-                    |serial: &Serial| [SMALL_PAYLOAD, MAX_PAYLOAD].iter().any(|size| data["payload"] == payload(*serial, *size));
-                let (serial, from) = (serial(&data).filter(is_intact), data["from"].as_str().and_then(Node::parse));
-                let delivery = Delivery { node, session, serial, from, ltime: data["ltime"].as_u64().unwrap_or(0) };
+                let serial = self.sender.identify(&data);
+                let from = data["from"].as_str().and_then(Node::parse);
+                let ltime = data["ltime"].as_u64().unwrap_or(0);
+                let delivery = Delivery { node, session, serial, from, ltime, is_late: data["late"] == true };
                 cx.history.record(connected, history::Event::Events(Event::Delivery(delivery)));
                 self.reader(node).delivered.extend(serial);
             }
@@ -90,7 +76,7 @@ impl EventsWorkload {
     }
 
     fn account(&self, cx: &Context, node: Node) -> Account {
-        let window = client::body(cx.client.get(node, "/v1/events")).unwrap_or_default();
+        let retained = self.sender.retained(cx, node);
         let metrics = cx.client.get(node, "/metrics").map(|response| response.text()).unwrap_or_default();
         let counter = |kind: &str| -> u64 {
             let name = format!("bruit_events_total{{kind=\"{kind}\"}} ");
@@ -99,7 +85,7 @@ impl EventsWorkload {
         let reader = self.reader(node);
         Account {
             node,
-            retained: window.as_array().into_iter().flatten().filter_map(serial).collect(),
+            retained,
             missed: counter("missed"),
             unobserved: counter("delivered").saturating_sub(reader.delivered.len() as u64).min(reader.dropped),
         }
@@ -109,7 +95,7 @@ impl EventsWorkload {
 impl Workload for EventsWorkload {
     fn operate(&self, cx: &Context, node: Node, rng: &mut Rng) {
         let to = (rng.u8(..8) == 0).then(|| Node(rng.usize(..cx.layout.nodes.len())));
-        self.send(cx, node, to, if rng.u8(..8) == 0 { MAX_PAYLOAD } else { SMALL_PAYLOAD });
+        self.sender.send(cx, node, Request { to, is_large: rng.u8(..8) == 0, is_version: false });
     }
 
     fn follow(&self, cx: &Context, node: Node) {
@@ -121,7 +107,8 @@ impl Workload for EventsWorkload {
     }
 
     fn publish(&self, cx: &Context, node: Node) -> Vec<Publication> {
-        Vec::from_iter(self.send(cx, node, None, SMALL_PAYLOAD).map(|serial| Publication { origin: node, kind: "event", serial }))
+        let serial = self.sender.send(cx, node, Request::default());
+        Vec::from_iter(serial.map(|serial| Publication { origin: node, kind: "event", serial }))
     }
 
     fn has_received(&self, _cx: &Context, node: Node, publication: Publication) -> bool {
@@ -130,7 +117,7 @@ impl Workload for EventsWorkload {
 
     fn flood(&self, cx: &Context, node: Node) {
         // An agent that refuses one event would make each further one wait for seconds.
-        for _ in (0..FLOOD_EVENTS).map_while(|_| self.send(cx, node, None, MAX_PAYLOAD)) {
+        for _ in (0..FLOOD_EVENTS).map_while(|_| self.sender.send(cx, node, Request { is_large: true, ..Request::default() })) {
             thread::sleep(FLOOD_INTERVAL);
         }
     }
@@ -143,12 +130,4 @@ impl Workload for EventsWorkload {
         );
         cx.history.record(start, history::Event::Events(Event::Snapshot(accounts)));
     }
-}
-
-fn payload(serial: Serial, size: usize) -> String {
-    format!("{serial:0>size$}")
-}
-
-fn serial(event: &Value) -> Option<Serial> {
-    event["name"].as_str()?.strip_prefix('e')?.parse().ok()
 }

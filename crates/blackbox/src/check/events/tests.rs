@@ -35,12 +35,12 @@ impl Builder {
 }
 
 fn to_all(serial: Serial) -> Send {
-    Send { node: N1, serial, to: None, outcome: Outcome::Acknowledged }
+    Send { node: N1, serial, to: None, is_version: false, outcome: Outcome::Acknowledged }
 }
 
 /// Event `n` has the Lamport time `n`.
 fn delivery(node: Node, process: u8, serial: Serial) -> Delivery {
-    Delivery { node, session: process.to_string(), serial: Some(serial), from: Some(N1), ltime: serial }
+    Delivery { node, session: process.to_string(), serial: Some(serial), from: Some(N1), ltime: serial, is_late: false }
 }
 
 #[test]
@@ -140,4 +140,24 @@ fn the_lamport_clock_goes_back_only_with_the_data() {
     assert_eq!(seen.clone().send(4).overlapping(1).deliver(N2, 1, 4).violations(), OK);
     assert_eq!(seen.clone().restart(N1).send(4).deliver(N2, 1, 4).violations(), [Rule::EventOrder]);
     assert_eq!(seen.fault(Kill(N1)).fault(Wipe(N1)).fault(Start(N1)).send(4).deliver(N2, 1, 4).violations(), OK);
+}
+
+#[test]
+fn the_events_of_one_process_arrive_in_order_or_are_marked_as_late() {
+    let reversed = |history: Builder| history.deliver(N2, 1, 2).deliver(N2, 1, 1).violations();
+    let sent = history().send(1).send(2);
+    assert_eq!(sent.clone().deliver(N2, 1, 1).deliver(N2, 1, 2).violations(), OK);
+    assert_eq!(reversed(sent.clone()), [Rule::EventFifo]);
+    assert_eq!(sent.clone().deliver(N2, 1, 2).deliver_as(Delivery { is_late: true, ..delivery(N2, 1, 1) }).violations(), OK);
+    assert_eq!(reversed(sent.overlapping(1)), OK);
+    assert_eq!(reversed(history().send(1).restart(N1).send(2)), OK);
+    assert_eq!(reversed(history().restart(N1).send(1).send(2)), [Rule::EventFifo]);
+    assert_eq!(reversed(history().send_as(Send { outcome: unknown(), ..to_all(1) }).send(2)), OK);
+}
+
+#[test]
+fn a_node_remembers_the_order_for_as_long_as_it_has_its_data() {
+    let stopped = history().send(1).send(2).deliver(N2, 1, 2).fault(Kill(N2));
+    assert_eq!(stopped.clone().fault(Start(N2)).deliver(N2, 2, 1).violations(), [Rule::EventFifo]);
+    assert_eq!(stopped.fault(Wipe(N2)).fault(Start(N2)).deliver(N2, 2, 1).deliver(N2, 2, 2).violations(), OK);
 }
