@@ -4,6 +4,7 @@ mod acks;
 mod catch_up;
 mod contacts;
 mod discovery;
+mod downtime;
 mod expiry;
 mod fallback;
 mod handover;
@@ -21,6 +22,7 @@ use self::acks::Acks;
 use self::catch_up::CatchUp;
 use self::contacts::Contacts;
 use self::discovery::Discovery;
+use self::downtime::Downtime;
 use self::expiry::Expiry;
 use self::handover::Handover;
 use self::replicate::Dissemination;
@@ -98,6 +100,7 @@ pub struct Kv {
     wiring: Wiring<Said>,
     saver: Saver,
     expiry: Expiry,
+    downtime: Downtime,
 
     discovery: Discovery,
     contacts: Contacts,
@@ -167,6 +170,7 @@ impl Kv {
             comparisons: Comparisons::default(),
             handover: None,
             expiry: Expiry::default(),
+            downtime: Downtime::default(),
             dissemination: Dissemination::default(),
             acks: Acks::default(),
             schedule: Schedule::default(),
@@ -418,6 +422,7 @@ impl Kv {
             self.expiry.on_clock_step();
         }
         self.expiry.retain_streams(|stream| self.repair.has_stream(stream));
+        self.advance_downtime(cx.now);
         self.abort_stalled_transfer(cx.now);
         self.retry_handshakes(cx);
         self.maintain_tunnels(cx);
@@ -450,14 +455,17 @@ impl Protocol for Kv {
         let (process, salt) = (cx.rng.bits() as u32, cx.rng.bits());
         let table = self.repair.ledger_mut();
         table.clock.start(salt);
-        table.start(process, cx.wall);
+        let downtime = table.start(process, cx.wall);
         self.saver.detect_clock_step(table);
         let unverified: Vec<KeyHash> = table.expiring().collect();
         let expired_while_down = unverified.first().is_some_and(|hash| table.remaining(*hash) == 0);
         self.expiry = Expiry::new(unverified, expired_while_down);
         self.schedule = Schedule { epoch: (table.now, cx.now), last_tick: cx.now, ..Schedule::default() };
         self.acks.start_ids_at(cx.rng.bits() as u32);
-        self.schedule.reported.cursor = table.cursor();
+        if self.id() != 0 {
+            self.on_downtime(downtime);
+        }
+        self.schedule.reported.cursor = self.table().cursor();
         self.sync.start(cx.now);
         if self.state().is_readable() {
             self.release_entries();

@@ -7,7 +7,8 @@
 //! 2. **Updates** travel down a broadcast tree, batched into packets (`replicate`) or, if they are large, on streams (`push`).
 //! 3. **Anti-entropy** repairs what the tree missed: [`bruit_antientropy`].
 //! 4. **Tombstones are permanent**, 64 bytes each, so a node may be away for any time and an old backup does no harm. A key whose
-//!    values all had a TTL needs none once the last has expired (`expiry`).
+//!    values all had a TTL needs none once the last has expired (`expiry`), because a returning node learns from its peers how
+//!    long it was away (`downtime`).
 //! 5. **A replica serves only a complete copy.** [`SyncState`] changes on evidence, never on a timeout (`sync`, driven by
 //!    `discovery`, `transfer` and `catch_up`).
 //! 6. **A leaving node hands its data over** first (`handover`).

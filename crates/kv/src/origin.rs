@@ -82,6 +82,11 @@ impl Origin {
         }
     }
 
+    /// Reduces the age by up to `millis`, without making an established database young.
+    pub(crate) fn discount_age(&mut self, millis: u64) {
+        self.age = self.age.saturating_sub(millis).max(self.age.min(AUTO_MERGE_AGE_MS));
+    }
+
     fn is_young(&self) -> bool {
         !self.filled || self.age < AUTO_MERGE_AGE_MS
     }

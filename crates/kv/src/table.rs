@@ -1,9 +1,11 @@
 mod displaced;
+mod downtime;
 
 pub use displaced::LostWrite;
 pub(crate) use displaced::RowId;
 
 use self::displaced::Displaced;
+use self::downtime::Inherited;
 use crate::changes::{Changes, Cursor, Journal};
 use crate::clock::Clock;
 use crate::item::{Gone, Item, KeyVersion, key_version};
@@ -136,6 +138,7 @@ pub struct Table {
     audited: BTreeSet<KeyHash>,
     duplicates: Vec<Item>,
     displaced: Displaced,
+    inherited: Inherited,
 }
 
 impl Table {
@@ -162,6 +165,7 @@ impl Table {
             audited: BTreeSet::new(),
             duplicates: Vec::new(),
             displaced: Displaced::default(),
+            inherited: Inherited::new(),
         }
     }
 
@@ -217,11 +221,13 @@ impl Table {
         self.clock.restore_wall(Wall(wall));
     }
 
-    /// Advances node time by the downtime, as measured by the wall clock.
-    pub(crate) fn start(&mut self, process: u32, wall: Wall) {
-        self.now = self.now.saturating_add(wall.0.saturating_sub(self.clock.wall().0));
+    /// Advances node time by the downtime, as measured by the wall clock, and returns it in milliseconds.
+    pub(crate) fn start(&mut self, process: u32, wall: Wall) -> u64 {
+        let downtime = wall.0.saturating_sub(self.clock.wall().0);
+        self.now = self.now.saturating_add(downtime);
         self.clock.set_wall(wall);
         self.journal.begin(process);
+        downtime
     }
 
     /// Returns the number of keys that have a value.
@@ -368,6 +374,7 @@ impl Table {
                 other => other,
             };
         }
+        self.inherited.remove(hash);
         let is_forgotten = entry.row().is_none() && mutant("delete forgotten at once");
         self.set(hash, Some(entry).filter(|_| !is_forgotten));
         self.unsaved.add(hash)
@@ -383,6 +390,9 @@ impl Table {
             self.shared.0 + usize::from(now_shared) - usize::from(was_shared),
             self.shared.1 + u64::from(was_shared || now_shared),
         );
+        if entry.as_ref().and_then(Entry::row).is_none() {
+            self.inherited.remove(hash);
+        }
         if let Some(old) = &old {
             self.bytes -= old.cost();
             self.sketch.remove(Table::symbol(&key_version(hash, old.version())));
@@ -449,6 +459,7 @@ impl Table {
         let id = item.version();
         self.clock.on_restored(id.at);
         self.set(id.key, Some(Entry::from_disk(item)));
+        self.inherit(id.key);
     }
 
     /// Converts an entry to its wire form, in which deadlines are remaining durations.
@@ -504,7 +515,7 @@ impl Set for Table {
 
     fn get(&self, id: KeyVersion) -> Option<Item> {
         let entry = self.entry(id.key).filter(|entry| entry.version() == Version { at: id.at, by: id.by })?;
-        Some(self.wire_item(id.key, entry))
+        Some(self.wire_item(id.key, self.aged_entry(id.key).as_ref().unwrap_or(entry)))
     }
 
     fn insert(&mut self, item: Item) -> bool {
@@ -552,6 +563,11 @@ impl Ledger for Table {
     }
 
     fn merge(&mut self, item: Item, _: Wall) -> MergeOutcome<Item> {
-        if self.insert(item) { MergeOutcome::New } else { MergeOutcome::Known }
+        let hash = item.version().key;
+        if !self.insert(item) {
+            return MergeOutcome::Known;
+        }
+        self.inherit(hash);
+        MergeOutcome::New
     }
 }

@@ -1,5 +1,6 @@
 //! The handshake, in which nodes learn which database their peers have, and the creation of the first database.
 
+use super::downtime::Downtime;
 use super::{Cx, Event, Kv, TICK};
 use crate::message::Message;
 use crate::origin::{self, Origin, Verdict};
@@ -107,6 +108,14 @@ impl Discovery {
         Origin { age: self.created_at, ..self.origin.clone() }
     }
 
+    /// Makes the database older by this many milliseconds. Returns `false` if it would then predate node time, which can happen
+    /// on a machine whose clock started in 1970.
+    pub(super) fn backdate(&mut self, millis: u64) -> bool {
+        let Some(created_at) = self.created_at.checked_sub(millis) else { return false };
+        self.created_at = created_at;
+        true
+    }
+
     pub(super) fn announce(&mut self) {
         self.announcement = Some(Announcement::Change);
         self.reset_backoff();
@@ -164,6 +173,11 @@ impl Kv {
         self.table().len() > self.table().shared().0 || self.table().tombstones() > 0
     }
 
+    /// Returns the age of the database in milliseconds.
+    pub(super) fn database_age(&self, now: Time) -> u64 {
+        self.millis(now).saturating_sub(self.discovery.created_at).saturating_add(self.downtime.missed())
+    }
+
     pub(super) fn own_origin(&self, now: Time) -> Origin {
         // A bootstrapping node reports that data exists, even before the first entry has arrived.
         let filled = self.has_data() || self.state() == SyncState::Bootstrapping;
@@ -171,7 +185,7 @@ impl Kv {
             0 => {
                 Some(now.since(self.sync.since())).filter(|age| *age < PREFER_ESTABLISHED).unwrap_or_default().as_millis() as u64
             }
-            _ => self.millis(now).saturating_sub(self.discovery.created_at),
+            _ => self.database_age(now),
         };
         Origin { age, filled, whole: self.state().is_readable(), ..self.discovery.origin.clone() }
     }
@@ -181,6 +195,7 @@ impl Kv {
     pub(super) fn advertised_origin(&self, now: Time) -> Origin {
         let mut origin = self.own_origin(now);
         origin.filled |= origin.id == 0 && self.replicas.outlook().failed_members && self.discovery.offer.is_none();
+        origin.discount_age(self.downtime.unreported());
         origin
     }
 
@@ -205,6 +220,10 @@ impl Kv {
         }
         is_request.then(|| {
             let mut origin = self.advertised_origin(cx.now);
+            if theirs.id != origin.id {
+                // The peer may adopt the database, and would later mistake unreported downtime for time that it has missed.
+                origin.age = self.own_origin(cx.now).age;
+            }
             let is_newer = (cx.now.since(self.sync.readable_since()).as_millis() as u64) < theirs.age;
             if theirs.id == 0 && origin.whole && origin.filled && is_newer {
                 origin.id = 0;
@@ -233,6 +252,7 @@ impl Kv {
                 Verdict::Same => {
                     self.detect_newcomer(peer, &mine, theirs);
                     self.learn_merged(theirs);
+                    self.compare_age(cx, peer, theirs.age);
                     replica(theirs)
                 }
                 Verdict::Adopt if self.may_adopt(cx.now, &mine, theirs) => return self.adopt_database(cx, peer, mine, theirs),
@@ -324,6 +344,7 @@ impl Kv {
     fn set_origin(&mut self, now: Time, origin: Origin) {
         self.discovery.created_at = self.millis(now).saturating_sub(origin.age);
         self.discovery.origin = origin;
+        self.downtime = Downtime::default();
         self.saver.save_metadata();
         self.replicas.clear();
         self.discovery.announce();

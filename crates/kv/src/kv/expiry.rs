@@ -11,6 +11,8 @@
 //!   If all replicas have restarted, one of them stops waiting first and becomes the reference.
 //! * Otherwise the earlier deadline wins, because a delayed message or a stopped clock only ever makes a deadline later.
 //!
+//! Deadlines also become unverified when a handshake puts them [in doubt](super::downtime). All of those are audited.
+//!
 //! An update that arrives late is audited too, and the time that a large entry takes to arrive is deducted from its TTL.
 
 use super::{Cx, Kv};
@@ -20,7 +22,7 @@ use crate::message::Message;
 use bruit_antientropy as antientropy;
 use bruit_kit::Hlc;
 use bruit_proto::{Duration, PeerId, Rng, StreamId, Time, Wall};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Deadlines within this many milliseconds of each other count as equal.
 const TOLERANCE_MS: u64 = 1000;
@@ -39,7 +41,7 @@ const MAX_DELAYED: usize = 1 << 16;
 
 #[derive(Debug, Default)]
 pub(super) struct Expiry {
-    /// The entries with a TTL that were restored from disk, by deadline. Empty once they are verified.
+    /// The entries with a TTL that were restored from disk, by deadline, and those in doubt. Empty once they are verified.
     unverified: Vec<KeyHash>,
     /// Whether some unverified entries expired while the process was down, possibly because of a wrong clock.
     expired_while_down: bool,
@@ -85,6 +87,22 @@ impl Expiry {
     /// Returns `true` if this is an audit request that must be ignored because the local deadlines are unverified.
     pub(super) fn declines(&self, version: &KeyVersion) -> bool {
         version.active != version.at && !self.unverified.is_empty()
+    }
+
+    pub(super) fn is_verified(&self) -> bool {
+        self.unverified.is_empty()
+    }
+
+    /// Starts an audit of all unverified entries and of the values in doubt, against the peer that has revealed the missed time.
+    pub(super) fn on_doubt(&mut self, peer: PeerId, in_doubt: BTreeSet<KeyHash>) {
+        if in_doubt.is_empty() {
+            return;
+        }
+        self.unverified.retain(|hash| !in_doubt.contains(hash));
+        self.unverified.extend(in_doubt);
+        self.expired_while_down = true;
+        self.silent_rounds = 0;
+        self.audit = Some(Audit { peer: Some(peer), queue: self.unverified.clone(), ..Audit::default() });
     }
 
     /// Schedules an audit against a newly readable replica, with probability [`AUDITORS`] / `replicas`.
@@ -143,7 +161,7 @@ impl Kv {
         self.send_audit_requests(cx, &mut audit, is_retry);
         let is_over = audit.pending.is_empty();
         if (is_over && audit.answered) || (!audit.answered && self.expiry.silent_rounds > self.rounds_to_wait()) {
-            (self.expiry.unverified, self.expiry.silent_rounds) = (Vec::new(), 0);
+            self.end_verification(&mut audit);
         }
         self.table_mut().collect_duplicates(audit.pending.keys().copied().collect());
         if is_over && self.expiry.unverified.is_empty() {
@@ -153,9 +171,24 @@ impl Kv {
             // The sample may have been overwritten or forgotten. The next round takes other entries.
             let sampled = SAMPLE.min(self.expiry.unverified.len());
             self.expiry.unverified.rotate_right(sampled);
-            audit.queue = self.sample();
+            audit.queue = if audit.is_sample { self.sample() } else { self.expiry.unverified.clone() };
         }
         Some(self.expiry.audit.insert(audit).retry_at)
+    }
+
+    /// Accepts the local deadlines. Values that are still in doubt are requested again for as long as that yields answers.
+    fn end_verification(&mut self, audit: &mut Audit) {
+        if self.expiry.is_verified() {
+            return;
+        }
+        if !audit.answered {
+            self.table_mut().deduct_missed_time();
+        }
+        self.expiry.unverified = self.table().in_doubt().collect();
+        self.expiry.silent_rounds = 0;
+        if !self.expiry.is_verified() {
+            *audit = Audit { peer: audit.peer, retry_at: audit.retry_at, ..Audit::default() };
+        }
     }
 
     fn start_audit(&mut self, now: Time) -> Audit {
@@ -219,6 +252,7 @@ impl Kv {
             return;
         }
         audit.answered = true;
+        self.table_mut().clear_doubt(version.key);
         let (mine, sent) = (self.table().remaining(version.key), theirs.remaining());
         let at_most = sent.saturating_sub(self.table().transit);
         let at_least = sent.saturating_sub(now.since(pending.since).as_millis() as u64);

@@ -1,0 +1,107 @@
+//! Keeps a node that has underestimated its downtime from resurrecting keys with a TTL.
+//!
+//! The tombstone of such a key is collected once the values that it covers have expired, so a returning node must have aged those
+//! values by at least as much. Its wall clock may not have. The replicas therefore share a clock: the age of the database, which
+//! the handshake carries and which precedes any exchange of data.
+//!
+//! * **A replica collects a tombstone only by time that its handshakes report.** It reports its running time at once. Its own
+//!   downtime may come from a fast clock, so that does not count towards collection, and is reported only after the replica has
+//!   caught up and holds its peers' values.
+//! * **A replica adopts a greater age.** The difference is time that it has missed, and its inherited values are then *in doubt*.
+//!   Peers receive them with that time deducted. An [audit](super::expiry) takes their deadlines from the peer that is ahead, and
+//!   deducts the time locally from those for which it gets no answer.
+//!
+//! Once a replica has caught up while no member was missing, nobody can have collected a tombstone that it needed. From then on a
+//! greater age affects none of its values.
+
+use super::discovery::WITNESSES;
+use super::{Cx, Kv};
+use crate::sync::SyncState;
+use bruit_proto::{Duration, PeerId, Time};
+
+/// Downtime and differences in age up to this many milliseconds are ignored. Both together fit in a tombstone's grace period.
+const TOLERANCE_MS: u64 = 240_000;
+/// How long after catching up a replica reports its downtime, so that replicas that restarted with it can catch up too.
+const REPORT_DELAY: Duration = Duration::from_secs(30);
+
+/// The corrections to the age of the database, in milliseconds.
+#[derive(Debug, Default)]
+pub(super) struct Downtime {
+    /// The downtime that handshakes do not report yet.
+    unreported: u64,
+    /// When the replica first caught up with a peer.
+    caught_up_at: Option<Time>,
+    /// The missed time that the stored age does not include yet.
+    missed: u64,
+    /// The log position at which the deadlines account for the missed time; `None` while values are in doubt.
+    deducted_at: Option<u64>,
+}
+
+impl Downtime {
+    pub(super) fn unreported(&self) -> u64 {
+        self.unreported
+    }
+
+    pub(super) fn missed(&self) -> u64 {
+        self.missed
+    }
+}
+
+impl Kv {
+    /// Handles the downtime that the wall clock has measured at the start.
+    pub(super) fn on_downtime(&mut self, downtime: u64) {
+        if downtime > TOLERANCE_MS {
+            self.table_mut().postpone_collection(downtime);
+            self.downtime.unreported = downtime;
+        }
+    }
+
+    /// Compares the age of the database with the one that a replica has reported.
+    pub(super) fn compare_age(&mut self, cx: Cx<'_, '_>, peer: PeerId, theirs: u64) {
+        let mine = self.database_age(cx.now);
+        self.downtime.unreported = self.downtime.unreported.min(mine.saturating_sub(theirs));
+        let missed = theirs.saturating_sub(mine);
+        if missed <= TOLERANCE_MS {
+            return;
+        }
+        self.downtime.missed += missed;
+        self.downtime.deducted_at = None;
+        self.table_mut().doubt_inherited(missed);
+        self.expiry.on_doubt(peer, self.repair.ledger().in_doubt().collect());
+        // Contacts that have missed the same time must learn of it before they answer the audit.
+        self.discovery.announce();
+        self.announce(cx);
+    }
+
+    /// Stores the missed time, reports the downtime and ends the inheritance of values, as each becomes due.
+    pub(super) fn advance_downtime(&mut self, now: Time) {
+        if !self.expiry.is_verified() {
+            return;
+        }
+        if self.downtime.missed > 0 {
+            // The deadlines reach the disk before the age, so that a crash cannot lose the deduction.
+            let position = *self.downtime.deducted_at.get_or_insert(self.repair.ledger().unsaved.last());
+            if position <= self.saver.persisted() && self.discovery.backdate(self.downtime.missed) {
+                self.downtime.missed = 0;
+                self.saver.save_metadata();
+            }
+        }
+        if self.state() != SyncState::Synced || self.replicas.readable().next().is_none() {
+            return;
+        }
+        let caught_up_at = *self.downtime.caught_up_at.get_or_insert(now);
+        if self.downtime.unreported > 0 && now.since(caught_up_at) >= REPORT_DELAY {
+            self.downtime.unreported = 0;
+            self.discovery.announce();
+        }
+        if !self.is_member_missing() {
+            self.table_mut().trust_inherited();
+        }
+    }
+
+    fn is_member_missing(&self) -> bool {
+        let outlook = self.replicas.outlook();
+        let has_witnesses = self.replicas.all_replied() || self.replicas.readable().nth(WITNESSES - 1).is_some();
+        !has_witnesses || outlook.joining || outlook.unreached_seeds || outlook.unknown_members || outlook.failed_members
+    }
+}
