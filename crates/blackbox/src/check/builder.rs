@@ -67,8 +67,12 @@ impl Builder {
         self.fault(Fault::Partition(NodeSet::of(node), NodeSet::first(3).without(node)))
     }
 
+    pub(super) fn build(self) -> History {
+        History { nodes: NodeSet::first(3), entries: self.entries }
+    }
+
     /// The rules that the history violates.
     pub(super) fn violations(self) -> Vec<Rule> {
-        super::run(&History { nodes: NodeSet::first(3), entries: self.entries }).violations.into_keys().collect()
+        super::run(&self.build()).violations.into_keys().collect()
     }
 }

@@ -13,18 +13,20 @@ use crate::node::{Node, NodeSet};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// Whether a version counts as run if a stop of the handler may have interrupted its run.
+/// The reasons that are accepted for a retained version that a handler has not run.
 #[derive(Clone, Copy, PartialEq)]
-pub(crate) enum Interruptions {
-    Excused,
-    Ignored,
+pub(crate) enum Excuses {
+    /// A later version of the same process has run, so this one never will.
+    Certain,
+    /// Its run may have been interrupted, or a later version of any process of its node may have made it late.
+    Possible,
 }
 
 /// The state of the cluster at the end of a catch-up.
 struct CatchUp<'a> {
     time: Duration,
     retained: &'a BTreeSet<Serial>,
-    interruptions: Interruptions,
+    excuses: Excuses,
 }
 
 /// Checks the handler of one node.
@@ -54,9 +56,9 @@ pub(super) fn check(history: &History, timeline: &Timeline<'_>, verdict: &mut Ve
 }
 
 /// Whether every handler has run what it must, if the windows hold these events now.
-pub(crate) fn is_caught_up(history: &History, retained: &BTreeSet<Serial>, interruptions: Interruptions) -> bool {
+pub(crate) fn is_caught_up(history: &History, retained: &BTreeSet<Serial>, excuses: Excuses) -> bool {
     let timeline = Timeline::new(history);
-    let catch_up = CatchUp { time: Duration::MAX, retained, interruptions };
+    let catch_up = CatchUp { time: Duration::MAX, retained, excuses };
     history.nodes.iter().all(|node| Checker::new(history, &timeline, node).lost(&catch_up).is_empty())
 }
 
@@ -150,7 +152,7 @@ impl<'a> Checker<'a> {
             let time = entry.span.end;
             match event {
                 Event::CatchUp { retained } => {
-                    let lost = self.lost(&CatchUp { time, retained, interruptions: Interruptions::Excused });
+                    let lost = self.lost(&CatchUp { time, retained, excuses: Excuses::Possible });
                     verdict.require(Rule::HandlerLoss, entry, lost.is_empty(), || {
                         let serials: Vec<Serial> = lost.iter().map(|sent| sent.send.serial).collect();
                         let finding = format!("the handler of {node} has not run the versions {serials:?}, which a node retains");
@@ -176,15 +178,14 @@ impl<'a> Checker<'a> {
         let previous = before().filter(|(_, event)| matches!(event, Event::CatchUp { .. })).last();
         let since = previous.map_or(Duration::ZERO, |(entry, _)| entry.span.end);
         let stops = before().filter(|(_, event)| matches!(event, Event::Stop { node, .. } if *node == self.node));
-        let mut stops: Vec<Span> =
-            stops.map(|(entry, _)| entry.span).filter(|_| catch_up.interruptions == Interruptions::Excused).collect();
+        let mut stops: Vec<Span> = stops.map(|(entry, _)| entry.span).filter(|_| catch_up.excuses == Excuses::Possible).collect();
         let runs = self.runs.iter().filter(|(entry, _)| entry.span.end <= catch_up.time);
         let mut started: BTreeSet<Serial> = runs.map(|(_, run)| run.version).collect();
         let mut lost = Vec::new();
         // The newest come first, because an interrupted run can make older versions late. Each stop interrupts at most one run.
         for (version, sent) in self.versions.iter().rev() {
             let is_due = (since..catch_up.time).contains(&sent.entry.span.start) && catch_up.retained.contains(version);
-            if !is_due || started.contains(version) || self.may_be_late(sent, &started, catch_up.time) {
+            if !is_due || started.contains(version) || self.may_be_late(sent, &started, catch_up) {
                 continue;
             }
             if let Some(index) = stops.iter().position(|stop| self.may_interrupt(*stop, sent)) {
@@ -198,9 +199,13 @@ impl<'a> Checker<'a> {
     }
 
     /// Whether a later version of the same node may have overtaken this one.
-    fn may_be_late(&self, sent: &Sent<'_>, started: &BTreeSet<Serial>, time: Duration) -> bool {
+    fn may_be_late(&self, sent: &Sent<'_>, started: &BTreeSet<Serial>, catch_up: &CatchUp<'_>) -> bool {
         let mut later = started.range(sent.send.serial + 1..).filter_map(|version| self.versions.get(version));
-        later.any(|later| later.send.node == sent.send.node) && !self.was_delivered_in_order(sent, time)
+        let is_overtaken = later.any(|later| match catch_up.excuses {
+            Excuses::Certain => sent.precedes(later),
+            Excuses::Possible => later.send.node == sent.send.node,
+        });
+        is_overtaken && !self.was_delivered_in_order(sent, catch_up.time)
     }
 
     /// Whether the agent's only process between the send and `time` delivered a version and did not mark it as late.

@@ -30,7 +30,7 @@ pub(crate) enum Event {
     CatchUp {
         retained: BTreeSet<Serial>,
     },
-    /// The version that was sent after a catch-up, once all handlers had run it or at the deadline. `None` if no node accepted one.
+    /// The version sent after a catch-up, once all handlers had run it or at the deadline. `None` if no node accepted one.
     LastVersion(Option<Serial>),
 }
 

@@ -4,7 +4,7 @@ mod service;
 
 use super::events::{Request, Sender};
 use super::{Context, Load, RETRY_INTERVAL, Workload, observe_until};
-use crate::check::handlers::{Interruptions, has_failed, is_caught_up, stragglers};
+use crate::check::handlers::{Excuses, has_failed, is_caught_up, stragglers};
 use crate::cluster::deploy_cursor;
 use crate::faults::Fault;
 use crate::history;
@@ -30,8 +30,8 @@ const RESTART_ODDS: u8 = 10;
 const MAX_DOWNTIME_MS: u64 = 2000;
 /// One in this many stops of an agent leaves its handler running. The others are reboots.
 const AGENT_ONLY_PERIOD: u64 = 3;
-/// How long to wait for a version whose run may have been interrupted. If it is only delayed, it must not follow the last one.
-const INTERRUPTED_RUN_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long to wait for a version that may have been interrupted or skipped. A delayed one must not follow the last version.
+const UNCERTAIN_RUN_TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(super) struct HandlersWorkload {
     sender: Arc<Sender>,
@@ -64,11 +64,11 @@ impl HandlersWorkload {
     /// Waits until the handlers have run what the windows hold, without sending anything.
     fn await_catch_up(&self, cx: &Context) {
         let retained = || cx.layout.nodes.iter().flat_map(|node| self.sender.retained(cx, node)).collect::<BTreeSet<_>>();
-        let is_settled = |retained: &BTreeSet<Serial>, interruptions| {
-            cx.history.inspect(|history| has_failed(history) || is_caught_up(history, retained, interruptions))
+        let is_settled = |retained: &BTreeSet<Serial>, excuses| {
+            cx.history.inspect(|history| has_failed(history) || is_caught_up(history, retained, excuses))
         };
-        poll(INTERRUPTED_RUN_TIMEOUT, RETRY_INTERVAL, || is_settled(&retained(), Interruptions::Ignored).then_some(()));
-        let (start, retained) = observe_until(cx, retained, |retained| is_settled(retained, Interruptions::Excused));
+        poll(UNCERTAIN_RUN_TIMEOUT, RETRY_INTERVAL, || is_settled(&retained(), Excuses::Certain).then_some(()));
+        let (start, retained) = observe_until(cx, retained, |retained| is_settled(retained, Excuses::Possible));
         cx.history.record(start, history::Event::Handlers(Event::CatchUp { retained }));
     }
 

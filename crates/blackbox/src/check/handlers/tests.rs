@@ -128,3 +128,11 @@ fn a_handler_exits_only_when_it_is_stopped() {
     assert_eq!(history().kill_handler().violations(), OK);
     assert_eq!(history().handler(Event::Failure { node: N3, what: "ended".into() }).violations(), [Rule::HandlerProcess]);
 }
+
+#[test]
+fn only_a_later_version_of_the_same_process_is_certain_to_prevent_a_run() {
+    let is_certain = |history: Builder| is_caught_up(&history.build(), &[1, 2].into(), Excuses::Certain);
+    assert!(is_certain(history().deploy(1).deploy(2).ran(2)));
+    assert!(!is_certain(history().deploy(1).restart(N1).deploy(2).ran(2)));
+    assert!(!is_certain(history().deploy(1).ran(1).deploy(2).kill_handler()));
+}
