@@ -5,7 +5,6 @@ mod tests;
 
 use super::sent::{self, Sent};
 use super::{Rule, Timeline, Verdict, evidence};
-use crate::faults::Fault;
 use crate::history::events::{self, Serial};
 use crate::history::handlers::{Event, Run};
 use crate::history::{self, Entry, History, Span};
@@ -138,10 +137,8 @@ impl<'a> Checker<'a> {
     fn are_in_one_backlog(&self, versions: [&Sent<'_>; 2], time: Duration) -> bool {
         let [a, b] = versions.map(|sent| sent.entry.span);
         let (earlier, later) = if a.start < b.start { (a, b) } else { (b, a) };
-        let Some(stop) = self.timeline.stops(self.node).filter(|stop| stop.end < later.start).last() else { return false };
-        let restart = self.timeline.faults(Fault::Start(self.node)).find(|start| start.end > stop.end);
         let has_stopped = |node| self.timeline.stops(node).any(|stop| later.start < stop.end && stop.start < time);
-        restart.is_some_and(|restart| later.end < restart.start)
+        self.timeline.is_down(self.node, later)
             && !self.history.nodes.iter().any(has_stopped)
             && self.timeline.is_connected(Span { start: earlier.start, end: time })
     }
@@ -221,7 +218,9 @@ impl<'a> Checker<'a> {
     /// Whether a version can have reached the handler before one of its stops.
     fn may_interrupt(&self, stop: Span, sent: &Sent<'_>) -> bool {
         let span = Span { start: sent.entry.span.start, end: stop.end };
-        span.start < span.end && !self.timeline.are_separated(self.node, sent.send.node, span)
+        let is_out_of_reach =
+            self.timeline.is_down(self.node, span) || self.timeline.are_separated(self.node, sent.send.node, span);
+        span.start < span.end && !is_out_of_reach
     }
 
     fn evidence(&self, finding: String, causes: impl IntoIterator<Item = &'a Entry>, entry: &'a Entry) -> String {

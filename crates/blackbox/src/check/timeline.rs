@@ -46,6 +46,12 @@ impl<'a> Timeline<'a> {
         (ended == started).then_some(started)
     }
 
+    /// Whether a node had no process throughout `span`.
+    pub(super) fn is_down(&self, node: Node, span: Span) -> bool {
+        let stop = self.stops(node).filter(|stop| stop.end < span.start).last();
+        stop.is_some_and(|stop| self.faults(Fault::Start(node)).all(|start| start.end < stop.end || span.end < start.start))
+    }
+
     /// Whether no network fault and no pause can have delayed a packet within `span`. A pause counts until the next healing.
     pub(super) fn is_connected(&self, span: Span) -> bool {
         use Fault::{BlockProbes, BlockTcp, BlockUdp, OneWayPartition, Partition, Pause, Throttle};

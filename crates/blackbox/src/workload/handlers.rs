@@ -1,5 +1,6 @@
 //! The workload of event handlers. One node at a time sends increasing versions, and a handler on each node deploys them.
 
+mod freeze;
 mod service;
 
 use super::events::{Request, Sender};
@@ -15,6 +16,7 @@ use crate::plan::Layout;
 use crate::process::{DEADLINE, poll};
 use anyhow::Result;
 use fastrand::Rng;
+use freeze::Freeze;
 use rustix::process::Signal;
 use service::Service;
 use std::collections::BTreeSet;
@@ -39,24 +41,36 @@ pub(super) struct HandlersWorkload {
     deployer: Mutex<Node>,
     services: Vec<Mutex<Service>>,
     agent_stops: AtomicU64,
+    freeze: Mutex<Freeze>,
 }
 
 impl HandlersWorkload {
     pub(super) fn new(layout: &Layout, sender: Arc<Sender>) -> Result<HandlersWorkload> {
         let services = layout.nodes.iter().map(|node| Service::new(node).map(Mutex::new)).collect::<Result<_>>()?;
-        Ok(HandlersWorkload { sender, deployer: Mutex::new(Node(0)), services, agent_stops: AtomicU64::new(0) })
+        Ok(HandlersWorkload {
+            sender,
+            deployer: Mutex::new(Node(0)),
+            services,
+            agent_stops: AtomicU64::new(0),
+            freeze: Mutex::default(),
+        })
     }
 
     fn service(&self, node: Node) -> MutexGuard<'_, Service> {
         self.services[node.0].lock().expect("no thread panics with the lock")
     }
 
+    fn freeze(&self) -> MutexGuard<'_, Freeze> {
+        self.freeze.lock().expect("no thread panics with the lock")
+    }
+
     /// Sends a version, unless one is being sent, and returns it if it was accepted. After a failure the next node takes over.
     fn deploy(&self, cx: &Context) -> Option<Serial> {
         let mut deployer = self.deployer.try_lock().ok()?;
         let version = self.sender.send(cx, *deployer, Request { is_version: true, ..Request::default() });
-        if version.is_none() {
-            *deployer = successor(cx, *deployer);
+        match version {
+            Some(_) => self.freeze().on_version(),
+            None => *deployer = successor(cx, *deployer),
         }
         version
     }
@@ -99,6 +113,9 @@ impl Workload for HandlersWorkload {
     }
 
     fn operate(&self, cx: &Context, node: Node, rng: &mut Rng) {
+        if self.freeze().is_active() {
+            return;
+        }
         self.deploy(cx);
         if rng.u8(..RESTART_ODDS) == 0 {
             self.service(node).stop(cx, if rng.bool() { Signal::KILL } else { Signal::TERM });
@@ -116,6 +133,11 @@ impl Workload for HandlersWorkload {
     }
 
     fn before_fault(&self, cx: &Context, fault: Fault) {
+        match fault {
+            Fault::Kill(node) | Fault::Terminate(node) | Fault::Leave(node) => self.freeze().on_stop(node),
+            Fault::Start(node) => self.freeze().on_start(node),
+            _ => {}
+        }
         let is_reboot = || !(self.agent_stops.fetch_add(1, Ordering::Relaxed) + 1).is_multiple_of(AGENT_ONLY_PERIOD);
         match fault {
             Fault::Kill(node) if is_reboot() => self.service(node).shut_down(cx, Signal::KILL),
@@ -129,6 +151,7 @@ impl Workload for HandlersWorkload {
     fn settle(&self, cx: &Context, _is_last: bool) {
         self.await_catch_up(cx);
         self.await_last_version(cx);
+        self.freeze().end();
         let mut deployer = self.deployer.lock().expect("no thread panics with the lock");
         *deployer = successor(cx, *deployer);
     }

@@ -108,6 +108,7 @@ fn a_stop_excuses_one_version_that_can_have_reached_the_handler() {
     assert_eq!(history().deploy(1).kill_handler().catch_up(&[1]), OK);
     assert_eq!(history().kill_handler().deploy(1).catch_up(&[1]), [Rule::HandlerLoss]);
     assert_eq!(history().isolate(N3).deploy(1).kill_handler().fault(Heal).catch_up(&[1]), [Rule::HandlerLoss]);
+    assert_eq!(history().fault(Kill(N3)).deploy(1).kill_handler().fault(Start(N3)).catch_up(&[1]), [Rule::HandlerLoss]);
     let queued = history().deploy(1).deploy(2).streamed(1, false).streamed(2, false).kill_handler();
     assert_eq!(queued.clone().ran(2).catch_up(&[1, 2]), OK);
     assert_eq!(queued.catch_up(&[1, 2]), [Rule::HandlerLoss]);
