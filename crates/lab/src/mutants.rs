@@ -19,7 +19,7 @@ pub struct Mutant {
 }
 
 /// All mutants. Their names appear in case files and in JSON output, so they must not change.
-pub const ALL: [Mutant; 34] = [
+pub const ALL: [Mutant; 35] = [
     Mutant { name: "refute forgotten", expected_invariants: &[M9, M5] },
     Mutant { name: "refute with the same incarnation", expected_invariants: &[M9, M5] },
     Mutant { name: "suspicion timer never set", expected_invariants: &[M3, M5] },

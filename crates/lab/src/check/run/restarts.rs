@@ -13,8 +13,10 @@ pub(super) struct DiskRecord {
     /// The time at which the first of these processes joined the cluster.
     member_since: Option<Duration>,
     delivered: BTreeSet<EventId>,
-    /// Deliveries since the last power cut, which must not be repeated.
+    /// The deliveries that must not be repeated.
     protected: BTreeSet<EventId>,
+    /// Those of the latest process, which a power cut may erase.
+    unsynced: Vec<EventId>,
     /// The number of events that terminated processes counted as missed.
     missed: u64,
 }
@@ -42,6 +44,7 @@ impl Run<'_> {
         if wiped {
             self.disks[node as usize] = DiskRecord::default();
         }
+        self.disks[node as usize].unsynced.clear();
         let key = format!("process-{}", self.world.start_count(node));
         if self.world.protocol(node).state().is_some() {
             self.world
@@ -57,13 +60,17 @@ impl Run<'_> {
     }
 
     pub(super) fn on_power_cut(&mut self, node: u32) {
-        self.disks[node as usize].protected.clear();
+        let disk = &mut self.disks[node as usize];
+        for id in disk.unsynced.drain(..) {
+            disk.protected.remove(&id);
+        }
     }
 
     /// Checks that a restarted node does not deliver an event again (D5).
     pub(super) fn check_delivered_once(&mut self, node: u32, id: EventId) -> Result<(), Violation> {
         let disk = &mut self.disks[node as usize];
         disk.delivered.insert(id);
+        disk.unsynced.push(id);
         if disk.protected.insert(id) || !self.is_reliable(node) {
             return Ok(());
         }
