@@ -20,9 +20,6 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// The stream for a reader that records the events that it has seen. An agent of an earlier release ignores the parameter.
-pub(super) const REPLAY_STREAM: &str = "/v1/stream?replay=true";
-
 /// The lock is tried for a second, because a process that has just been killed still holds it for a moment.
 const LOCK_ATTEMPTS: u32 = 20;
 const LOCK_INTERVAL: Duration = Duration::from_millis(50);

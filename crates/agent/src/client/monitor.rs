@@ -1,6 +1,6 @@
 //! `bruit monitor` and `bruit state watch`: print the agent's event stream.
 
-use super::cursor::{Cursor, Durability, REPLAY_STREAM};
+use super::cursor::{Cursor, Durability};
 use super::follow::Followed;
 use super::http::EventStream;
 use super::{AGENT_STOPPED, Failure, activity, print, write_line};
@@ -21,8 +21,14 @@ pub(super) async fn run(
     if cursor_path.is_some() {
         cursor.bind(agent).await?;
     }
-    let path = if cursor_path.is_some() { REPLAY_STREAM } else { "/v1/stream" };
-    let mut events = agent.stream(path, cursor.after.as_deref()).await?;
+    let open = async |after: Option<&str>| {
+        if cursor_path.is_none() {
+            return agent.stream("/v1/stream", after).await;
+        }
+        agent.recognise().await?;
+        agent.replay_stream(after).await
+    };
+    let mut events = open(cursor.after.as_deref()).await?;
     let mut resumed_after: Option<String> = None;
     loop {
         // The agent closes a connection whose reader stalls. The next one resumes there, and reports a gap as `lagged`.
@@ -30,19 +36,13 @@ pub(super) async fn run(
             Err(failure) if failure.code == exit::UNREACHABLE => failure,
             // The token was revoked, but its file holds another one.
             Err(failure) if failure.code == exit::DENIED && !failure.is_permanent => {
-                events = agent.stream(path, cursor.after.as_deref()).await?;
+                events = open(cursor.after.as_deref()).await?;
                 continue;
             }
             outcome => return outcome,
         };
         let Some(id) = events.last_id.take().filter(|id| Some(id) != resumed_after.as_ref()) else { return Err(broken) };
-        let resume = async {
-            if cursor_path.is_some() {
-                agent.recognise().await?;
-            }
-            agent.stream(path, Some(&id)).await
-        };
-        events = resume.await.map_err(|failure| if failure.is_permanent { failure } else { broken })?;
+        events = open(Some(&id)).await.map_err(|failure| if failure.is_permanent { failure } else { broken })?;
         resumed_after = Some(id);
     }
 }

@@ -4,7 +4,7 @@ use super::agent::Agent;
 use super::config::Handler;
 use super::members::{Entry, Snapshot};
 use super::worker::{Job, Record};
-use crate::client::cursor::{REPLAY_STREAM, SharedSeen};
+use crate::client::cursor::SharedSeen;
 use crate::client::follow::{RETRY_INTERVAL, is_transient, retry};
 use crate::client::http::{EventStream, STREAM_READ_TIMEOUT};
 use crate::client::{AGENT_STOPPED, Failure, HEALTH_PATH, activity};
@@ -59,7 +59,7 @@ impl Reader {
             self.agent.check().await?;
             let after = self.output.position.borrow().clone();
             if after.is_some() {
-                return self.agent.followed.stream(REPLAY_STREAM, after.as_deref()).await;
+                return self.agent.followed.replay_stream(after.as_deref()).await;
             }
             let (stream, id) = self.open_at_end().await?;
             self.output.position.send_replace(Some(id));
@@ -70,7 +70,7 @@ impl Reader {
 
     /// Opens a stream of future records, and returns it with the id of the newest record.
     async fn open_at_end(&self) -> Result<(EventStream, String), Failure> {
-        let mut stream = self.agent.followed.stream(REPLAY_STREAM, None).await?;
+        let mut stream = self.agent.followed.replay_stream(None).await?;
         stream.next_message().await?;
         let id = stream.last_id.clone().ok_or_else(stopped)?;
         Ok((stream, id))
