@@ -22,7 +22,7 @@ pub const MAX_ORDER_WAIT: Duration = Duration::from_secs(3);
 pub(crate) const SERIAL_ALIGNMENT: u32 = 16_384;
 /// An event of an unknown process is taken for one of its first if its serial is at most this far from such a multiple: one burst.
 const MAX_INITIAL_SERIAL: u32 = 512;
-/// An event that is this old on arrival has missed its dissemination. This is also the error of an age.
+/// An event that is this old on arrival has missed its dissemination.
 const BACKLOG_AGE: Duration = Duration::from_secs(1);
 /// The number of processes of one origin whose last event is remembered.
 const MAX_PROCESSES: usize = 4;
@@ -43,14 +43,12 @@ impl Last {
     }
 
     /// Returns whether this event was sent after another one of the same origin. A process that has lost its disk may start with
-    /// a lower Lamport time than its predecessor, so ages decide between processes where they can.
+    /// a lower Lamport time than its predecessor, so ages decide between processes.
     fn is_after(&self, other: &StoredEvent, now: Time) -> bool {
-        let has_higher_stamp = self.stamp > other.event.stamp;
         if self.is_of_same_process(&other.event.stamp) {
-            return has_higher_stamp;
+            return self.stamp > other.event.stamp;
         }
-        let Some(age) = self.arrival.map(|(at, age)| age + now.since(at)) else { return false };
-        if age.abs_diff(other.age(now)) > BACKLOG_AGE { age < other.age(now) } else { has_higher_stamp }
+        self.arrival.is_some_and(|(at, age)| age + now.since(at) < other.age(now))
     }
 }
 

@@ -65,9 +65,13 @@ async fn print_events(
                     return Ok(ExitCode::SUCCESS);
                 }
             }
-            if is_new && is_recorded {
+            if is_recorded {
                 let mut seen = cursor.seen.lock();
-                seen.handle(&activity);
+                if is_new {
+                    seen.handle(&activity);
+                } else {
+                    seen.pass(&activity);
+                }
                 seen.shrink(u64::MAX);
             }
         }

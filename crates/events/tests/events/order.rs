@@ -68,6 +68,24 @@ fn wait_is_bounded_and_the_missing_event_is_then_marked_as_late() {
 }
 
 #[test]
+fn event_of_a_sender_that_has_lost_its_clock_is_not_late() {
+    let mut cluster = Cluster::new(3, 1, 0);
+    cluster.run(3);
+    for name in ALL_VERSIONS {
+        cluster.publish(1, name);
+    }
+    cluster.net.run(Duration::from_millis(100));
+    cluster.restart(1, 99);
+    cluster.net.turn(1, |node, _| node.member_limit = Some(1));
+    cluster.publish(1, "v4");
+    cluster.net.turn(1, |node, _| node.member_limit = None);
+    cluster.run(10);
+    let delivered = cluster.deliveries(3);
+    assert_eq!(delivered.last().map(|event| (&*event.name, event.ltime)), Some(("v4", 1)));
+    assert!(late_events(&cluster, 3, &delivered).is_empty());
+}
+
+#[test]
 fn event_that_was_waiting_at_a_crash_is_delivered_after_the_restart() {
     let mut cluster = Cluster::new(3, 1, 0);
     cluster.restart_from_disk(3, 30);

@@ -54,6 +54,8 @@ impl Run {
 pub(in crate::client) struct Seen {
     /// The agent's time when the cursor began to record events, in Unix milliseconds. `None` until it has met an agent.
     since_ms: Option<u64>,
+    /// Whether the events of the window at that time are among the runs.
+    has_earlier: bool,
     /// The run that has changed last comes last.
     runs: Vec<Run>,
 }
@@ -68,9 +70,15 @@ impl Seen {
         self.since_ms.is_some()
     }
 
+    /// Begins the record of a cursor of an earlier release, which has seen no event that was sent after `since_ms`.
+    pub(in crate::client) fn upgrade(&mut self, since_ms: u64) {
+        self.since_ms = Some(since_ms);
+    }
+
     /// Begins the record at the agent's time `now_ms`. The `earlier` events count as passed.
     pub(in crate::client) fn begin(&mut self, now_ms: u64, earlier: &[RecentEvent]) {
         self.since_ms = Some(now_ms);
+        self.has_earlier = true;
         for stamp in earlier.iter().filter_map(|event| Some(Stamp { ltime: event.ltime?, id: event.id.as_ref()?.parse().ok()? }))
         {
             self.insert(stamp, 0);
@@ -81,26 +89,34 @@ impl Seen {
     /// Returns whether a user event has not been passed, and does not precede the cursor.
     pub(in crate::client) fn is_new(&self, event: &Activity) -> bool {
         let Some(stamp) = stamp(event) else { return true };
-        if self.runs.iter().rev().any(|run| run.contains(&stamp)) {
+        if self.contains(&stamp) {
             return false;
         }
         let Some(age_ms) = event.age_ms.filter(|_| event.replayed == Some(true)) else { return true };
         let received_ms = event.at_ms.as_ref().and_then(serde_json::Number::as_f64).unwrap_or_default() as u64;
-        // The second test does not depend on the clock, which may be behind after a reboot.
-        self.since_ms.is_some_and(|since_ms| received_ms.saturating_sub(age_ms) >= since_ms)
+        // The clock may have been set back since the cursor began.
+        let is_later = |since_ms| received_ms.saturating_sub(age_ms) >= since_ms || (self.has_earlier && received_ms < since_ms);
+        self.since_ms.is_some_and(is_later)
             || self.runs.iter().any(|run| run.handled > 0 && stamp.serials_since(&run.last).is_some())
+    }
+
+    fn contains(&self, stamp: &Stamp) -> bool {
+        self.runs.iter().rev().any(|run| run.contains(stamp))
     }
 
     /// Returns whether a later event of the same sender has been handled. Only the agent can compare two of its processes.
     pub(in crate::client) fn is_overtaken(&self, event: &Activity) -> bool {
         let Some(stamp) = stamp(event) else { return false };
-        let is_comparable = |run: &Run| run.last.serials_since(&stamp).is_some() || event.late == Some(true);
-        self.runs.iter().any(|run| run.first.id.origin == stamp.id.origin && run.handled > stamp.ltime && is_comparable(run))
+        let is_later = |run: &Run| run.last.serials_since(&stamp).is_some();
+        let is_of_other_process = |run: &Run| !is_later(run) && stamp.serials_since(&run.last).is_none();
+        let latest = self.runs.iter().rfind(|run| run.first.id.origin == stamp.id.origin);
+        self.runs.iter().any(|run| is_later(run) && run.handled > stamp.ltime)
+            || (event.late == Some(true) && latest.is_some_and(|run| run.handled > 0 && is_of_other_process(run)))
     }
 
-    /// Records a new event for which nothing is done.
+    /// Records an event for which nothing is done.
     pub(in crate::client) fn pass(&mut self, event: &Activity) {
-        if let Some(stamp) = stamp(event) {
+        if let Some(stamp) = stamp(event).filter(|stamp| !self.contains(stamp)) {
             self.insert(stamp, 0);
         }
     }
@@ -190,8 +206,18 @@ mod tests {
         assert!(!seen.is_new(&replayed(event(1, 5, 5), SINCE_MS - 1)));
         assert!(seen.is_new(&replayed(event(1, 5, 5), SINCE_MS)));
         seen.handle(&event(1, 3, 3));
-        assert!(seen.is_new(&replayed(event(1, 5, 5), 0)), "the clock was set back");
-        assert!(!seen.is_new(&replayed(event(1, 2, 2), 0)));
+        assert!(seen.is_new(&replayed(event(1, 5, 5), SINCE_MS - 1)), "it follows an event that was handled");
+        assert!(!seen.is_new(&replayed(event(1, 2, 2), SINCE_MS - 1)));
+    }
+
+    #[test]
+    fn clock_that_was_set_back_hides_no_event() {
+        let mut seen = begun();
+        seen.pass(&event(1, 2, 2));
+        assert!(seen.is_new(&replayed(event(2, 5, 5), 0)) && !seen.is_new(&replayed(event(1, 2, 2), 0)));
+        let mut upgraded = Seen::default();
+        upgraded.upgrade(SINCE_MS);
+        assert!(!upgraded.is_new(&replayed(event(2, 5, 5), 0)), "it may have run before the upgrade");
     }
 
     #[test]
@@ -204,6 +230,7 @@ mod tests {
         let of_another_process = event(1, 9_000, 20);
         assert!(!seen.is_overtaken(&of_another_process) && !seen.is_overtaken(&event(2, 2, 20)));
         assert!(seen.is_overtaken(&Activity { late: Some(true), ..of_another_process }));
+        assert!(seen.is_overtaken(&Activity { late: Some(true), ..event(1, 9_000, 50) }), "the later process has lost its clock");
     }
 
     #[test]

@@ -120,10 +120,9 @@ impl Reader {
     async fn on_record(&mut self, id: &str, activity: Activity) {
         let received_ms = activity.at_ms.as_ref().and_then(serde_json::Number::as_f64).unwrap_or_default() as u64;
         let (record, missed) = (Record { id: id.into(), received_ms }, activity.missed.unwrap_or_default());
-        let is_repeated = activity.kind == Kind::Event && !self.output.seen.lock().is_new(&activity);
+        let is_new = activity.kind == Kind::Event && self.output.seen.lock().is_new(&activity);
         match activity.kind {
-            Kind::Event if is_repeated => {}
-            Kind::Event if activity.name.as_ref().is_some_and(|name| self.handler.filter.users.contains(name)) => {
+            Kind::Event if is_new && activity.name.as_ref().is_some_and(|name| self.handler.filter.users.contains(name)) => {
                 self.enqueue(Job::User(record, Box::new(activity))).await;
             }
             Kind::Event => self.output.seen.lock().pass(&activity),

@@ -52,6 +52,10 @@ fn check_script(head: &[u8]) -> Result<(), String> {
     }
     let is_name = |word: &&OsStr| !word.as_bytes().starts_with(b"-") && !word.as_bytes().contains(&b'=');
     match words.next().filter(|word| interpreter.ends_with("env") && is_name(word)) {
+        // Linux passes the rest of the line as one argument.
+        Some(_) if cfg!(target_os = "linux") && words.next().is_some() => {
+            Err("passes arguments to its interpreter through `env`, which needs `env -S` for that".into())
+        }
         Some(name) => locate(name).map(drop).map_err(|problem| format!("names the interpreter {name:?}, which {problem}")),
         None => Ok(()),
     }
@@ -66,6 +70,8 @@ mod tests {
         for (head, cause) in [
             ("#!/bin/sh\r\ntrue\r\n", "CR LF"),
             ("true\r\n", "CR LF"),
+            #[cfg(target_os = "linux")]
+            ("#!/usr/bin/env sh -e\n", "env -S"),
             ("\u{feff}#!/bin/sh\n", "byte order mark"),
             ("#!/no/such/shell -e\n", "\"/no/such/shell\", which is not an executable file"),
             ("#! /usr/bin/env no-such-shell\n", "\"no-such-shell\", which is not in PATH"),
