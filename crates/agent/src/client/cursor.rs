@@ -8,9 +8,8 @@ mod seen;
 use super::Failure;
 use super::follow::Followed;
 use crate::exit;
-use bruit_api::events::RecentEvent;
 use bruit_daemon::BAD_CONFIG;
-use seen::Seen;
+use seen::{Seen, Start};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt::Display;
@@ -20,8 +19,6 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// By how much an event may look younger than it is.
-const AGE_ERROR: Duration = Duration::from_secs(1);
 /// The lock is tried for a second, because a process that has just been killed still holds it for a moment.
 const LOCK_ATTEMPTS: u32 = 20;
 const LOCK_INTERVAL: Duration = Duration::from_millis(50);
@@ -118,17 +115,13 @@ impl<S: Default + Serialize + DeserializeOwned> Cursor<S> {
         if self.seen.lock().has_begun() {
             return Ok(());
         }
-        let now_ms = info.started_ms + info.uptime_ms;
-        if self.after.is_some() {
-            // An earlier release has saved the cursor after every event that it has seen.
-            let saved = self.file.as_ref().and_then(|file| file.path.metadata().ok()?.modified().ok()?.elapsed().ok());
-            self.seen
-                .lock()
-                .upgrade(now_ms.saturating_sub(saved.unwrap_or_default().saturating_sub(AGE_ERROR).as_millis() as u64));
-        } else {
-            let earlier: Vec<RecentEvent> = agent.get("/v1/events").await?;
-            self.seen.lock().begin(now_ms, &earlier);
-        }
+        let start = Start {
+            now_ms: info.started_ms + info.uptime_ms,
+            window: agent.get("/v1/events").await?,
+            has_peer: info.members.alive > 1,
+            has_position: self.after.is_some(),
+        };
+        self.seen.lock().begin(&start);
         Ok(())
     }
 

@@ -1,8 +1,8 @@
 //! Runs the commands of `bruit watch` and `bruit handle`.
 //!
-//! A command runs in a process group of its own, and without a shell unless it is a script without `#!`.
-//! A run is over when that process exits. Processes that it leaves
-//! behind keep running, because starting a service is a common thing to do, but nothing waits for them.
+//! A command runs in a process group of its own, and without a shell unless it is a script without `#!`. A run is over
+//! when that process exits. Processes that it leaves behind keep running, because starting a service is a common thing to do, but
+//! nothing waits for them.
 
 pub(super) mod program;
 pub(super) mod watchdog;

@@ -54,10 +54,24 @@ impl Run {
 pub(in crate::client) struct Seen {
     /// The agent's time when the cursor began to record events, in Unix milliseconds. `None` until it has met an agent.
     since_ms: Option<u64>,
-    /// Whether the events of the window at that time are among the runs.
+    /// Whether the agent had a peer then, so that all earlier events are known by id.
     has_earlier: bool,
+    /// The window at that time, if the cursor is of an earlier release. It may or may not have seen these events.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    uncertain: Vec<Run>,
     /// The run that has changed last comes last.
     runs: Vec<Run>,
+}
+
+/// The situation in which a cursor begins to record events.
+#[derive(Default)]
+pub(in crate::client) struct Start {
+    /// The agent's time, in Unix milliseconds.
+    pub(in crate::client) now_ms: u64,
+    pub(in crate::client) window: Vec<RecentEvent>,
+    pub(in crate::client) has_peer: bool,
+    /// Whether the cursor is of an earlier release, and has a position after which it resumes.
+    pub(in crate::client) has_position: bool,
 }
 
 /// Returns the stamp of a user event.
@@ -70,20 +84,19 @@ impl Seen {
         self.since_ms.is_some()
     }
 
-    /// Begins the record of a cursor of an earlier release, which has seen no event that was sent after `since_ms`.
-    pub(in crate::client) fn upgrade(&mut self, since_ms: u64) {
-        self.since_ms = Some(since_ms);
-    }
-
-    /// Begins the record at the agent's time `now_ms`. The `earlier` events count as passed.
-    pub(in crate::client) fn begin(&mut self, now_ms: u64, earlier: &[RecentEvent]) {
-        self.since_ms = Some(now_ms);
-        self.has_earlier = true;
-        for stamp in earlier.iter().filter_map(|event| Some(Stamp { ltime: event.ltime?, id: event.id.as_ref()?.parse().ok()? }))
+    /// Begins the record. The events in the agent's window count as passed, or for a cursor with a position as not to be replayed.
+    pub(in crate::client) fn begin(&mut self, start: &Start) {
+        self.since_ms = Some(start.now_ms);
+        self.has_earlier = start.has_peer;
+        for stamp in
+            start.window.iter().filter_map(|event| Some(Stamp { ltime: event.ltime?, id: event.id.as_ref()?.parse().ok()? }))
         {
             self.insert(stamp, 0);
         }
         self.shrink(u64::MAX);
+        if start.has_position {
+            self.uncertain = std::mem::take(&mut self.runs);
+        }
     }
 
     /// Returns whether a user event has not been passed, and does not precede the cursor.
@@ -93,6 +106,9 @@ impl Seen {
             return false;
         }
         let Some(age_ms) = event.age_ms.filter(|_| event.replayed == Some(true)) else { return true };
+        if self.uncertain.iter().any(|run| run.contains(&stamp)) {
+            return false;
+        }
         let received_ms = event.at_ms.as_ref().and_then(serde_json::Number::as_f64).unwrap_or_default() as u64;
         // The clock may have been set back since the cursor began.
         let is_later = |since_ms| received_ms.saturating_sub(age_ms) >= since_ms || (self.has_earlier && received_ms < since_ms);
@@ -182,7 +198,7 @@ mod tests {
 
     fn begun() -> Seen {
         let mut seen = Seen::default();
-        seen.begin(SINCE_MS, &[]);
+        seen.begin(&Start { now_ms: SINCE_MS, has_peer: true, ..Start::default() });
         seen
     }
 
@@ -215,9 +231,18 @@ mod tests {
         let mut seen = begun();
         seen.pass(&event(1, 2, 2));
         assert!(seen.is_new(&replayed(event(2, 5, 5), 0)) && !seen.is_new(&replayed(event(1, 2, 2), 0)));
-        let mut upgraded = Seen::default();
-        upgraded.upgrade(SINCE_MS);
-        assert!(!upgraded.is_new(&replayed(event(2, 5, 5), 0)), "it may have run before the upgrade");
+        let mut alone = Seen::default();
+        alone.begin(&Start { now_ms: SINCE_MS, ..Start::default() });
+        assert!(!alone.is_new(&replayed(event(2, 5, 5), 0)), "it may precede the cursor");
+    }
+
+    #[test]
+    fn cursor_of_an_earlier_release_gets_the_window_only_from_its_position() {
+        let window = vec![RecentEvent { id: Some("1.5".into()), ltime: Some(5), ..RecentEvent::default() }];
+        let mut seen = Seen::default();
+        seen.begin(&Start { now_ms: SINCE_MS, window, has_peer: true, has_position: true });
+        assert!(seen.is_new(&event(1, 5, 5)));
+        assert!(!seen.is_new(&replayed(event(1, 5, 5), 2 * SINCE_MS)), "the clock was set forward");
     }
 
     #[test]
