@@ -114,11 +114,6 @@ impl Cluster {
         (traffic.bytes() / events, traffic.packets / events)
     }
 
-    /// Prints the figures of `docs/events.md`.
-    fn print_latency(&mut self) {
-        println!("median {:?}, 99% within {:?}", self.latency(500), self.latency(990));
-    }
-
     fn counters(&self, i: u32) -> Counters {
         self.world.protocol(i).events().counters()
     }
@@ -133,7 +128,6 @@ fn batching_halves_the_bytes_per_event() {
         let (bytes, datagrams) = cluster.cost(origins, 1, 1_000);
         assert!(bytes <= 12_000 && datagrams <= 30, "{origins} origins: {bytes} bytes in {datagrams} datagrams");
     }
-    cluster.print_latency();
     assert!(cluster.latency(500) <= 20 * MS && cluster.latency(1_000) <= 80 * MS);
     cluster.assert_all_delivered();
 }
@@ -158,7 +152,7 @@ fn no_event_is_missed_under_load_and_packet_loss() {
     cluster.set_loss(5);
     cluster.load(64, 2, 4_000);
     cluster.assert_all_delivered();
-    cluster.print_latency();
+    assert!(cluster.latency(500) <= 17 * MS && cluster.latency(990) <= 36 * MS);
 }
 
 #[test]
