@@ -1,7 +1,7 @@
 //! The benchmarks that measure agents, at their smallest sizes. No test asserts a time that depends on the machine.
 
 use crate::debian::{have, run, skipped};
-use crate::share::low_priority;
+use crate::share::{low_priority, without_browsers};
 use serde_json::Value;
 use std::process::Command;
 
@@ -38,6 +38,7 @@ fn simulated_query_bench_keeps_its_bounds() {
 
 #[test]
 fn twelve_agents_rotate_their_key_under_load_without_loss_or_suspicion() {
+    let _quiet = without_browsers();
     // The long timeouts of this profile keep a busy machine from causing a suspicion.
     let report = report(Command::new(BRUIT), "rotate --profile wan");
     assert!(report["agents"] == 12 && report["events_sent"].as_u64() > Some(0), "{report}");

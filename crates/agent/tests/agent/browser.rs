@@ -5,7 +5,7 @@
 
 mod tools;
 
-use crate::share::port;
+use crate::share::{port, with_browser};
 use std::path::Path;
 use std::process::Command;
 use std::sync::{Condvar, Mutex};
@@ -55,6 +55,7 @@ fn assert_succeeds(command: &mut Command) {
 #[track_caller]
 fn run_js_tests(file: &str) {
     let _slot = Slot::take();
+    let _permit = with_browser();
     let Some(installed) = tools::installed() else { return };
     let mut node = Command::new("node");
     node.args(["--test", "--test-reporter=spec"]).arg(Path::new(TEST_DIR).join(file));
