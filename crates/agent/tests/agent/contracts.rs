@@ -152,7 +152,7 @@ struct Fixture {
 impl Fixture {
     fn new() -> Fixture {
         let fixture = Fixture { machine: Machine::new(), peer: String::new() };
-        let packet = include_str!("../../../../docs/agent.md").split("$ echo ").nth(1).and_then(|rest| rest.split(' ').next());
+        let packet = include_str!("../../../../docs/wire.md").split("$ echo ").nth(1).and_then(|rest| rest.split(' ').next());
         fs::write(fixture.machine.path("packets.hex"), packet.unwrap()).unwrap();
         fs::write(fixture.machine.path("export.jsonl"), "{\"key\":\"imported\",\"value\":\"1\"}\n").unwrap();
         fixture.machine.key("cluster.key");

@@ -155,6 +155,7 @@ macro_rules! pages {
 
 pages! {
     readme "README.md" 1
+    quick_start "docs/quick-start.md" 14
     gossip "docs/gossip.md" 2
     agent "docs/agent.md" 3
     operations "docs/operations.md" 26
@@ -174,6 +175,9 @@ pages! {
     http_api "docs/http-api.md" 7
     access "docs/access.md" 25
     simulator "docs/simulator.md" 8
+    sweeps "docs/sweeps.md" 15
+    invariants "docs/invariants.md" 16
+    wire "docs/wire.md" 18
     reproductions "docs/reproductions.md" 9
 }
 

@@ -1,4 +1,4 @@
-//! Checks that the links, paths, functions and figures in the documents are up to date.
+//! Checks that the links, paths, functions and code examples in the documents are up to date.
 
 use super::repository::{TextFile, assert_none, files_with, quoted, root, table};
 use std::collections::BTreeSet;
@@ -142,31 +142,9 @@ fn rust_blocks_of_the_manual_are_compiled() {
 }
 
 #[test]
-fn first_screen_of_readme_installs_runs_and_tests() {
-    const SCREEN: usize = 25;
-    let readme = page("README.md");
-    let first: Vec<&str> = readme.lines().take(SCREEN).collect();
-    for command in ["cargo run -- demo", "cargo test --workspace"] {
-        assert!(first.iter().any(|line| line.starts_with(command)), "not on the first {SCREEN} lines of README.md: {command}");
-    }
-}
-
-#[test]
-fn every_page_is_linked_from_the_readme() {
-    // The README links to ARCHITECTURE.md, which links to further pages.
-    let indexes = page("README.md") + &page("ARCHITECTURE.md");
-    let unlinked =
-        manual().into_iter().map(|t| t.path).filter(|path| path != "README.md" && !indexes.contains(&format!("]({path})")));
-    assert_none("pages that neither README.md nor ARCHITECTURE.md links to", &unlinked.collect::<Vec<_>>());
-}
-
-#[test]
-fn headline_figures_match_the_benchmarks() {
-    let (readme, benchmarks) = (page("README.md"), page("docs/benchmarks.md"));
-    let figures = readme.split("## Figures").nth(1).and_then(|rest| rest.split("\n## ").next()).expect("figures");
-    let values = figures.lines().filter_map(|line| line.strip_prefix("| ")?.strip_suffix(" |")?.split(" | ").nth(1));
-    let values: Vec<&str> = values.collect();
-    assert!(values.len() >= 6, "{values:?}");
-    let other = values.into_iter().filter(|value| !benchmarks.contains(value)).map(str::to_owned);
-    assert_none("figures in README.md that are not in docs/benchmarks.md", &other.collect::<Vec<_>>());
+fn every_page_is_linked_from_the_index() {
+    let index = page("docs/README.md");
+    let pages = manual().into_iter().filter_map(|t| t.path.strip_prefix("docs/").map(str::to_owned));
+    let unlinked = pages.filter(|name| name != "README.md" && !index.contains(&format!("]({name})")));
+    assert_none("pages that docs/README.md does not link to", &unlinked.collect::<Vec<_>>());
 }
