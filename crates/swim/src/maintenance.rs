@@ -1,6 +1,6 @@
 use crate::active_state::ActiveState;
 use crate::member::Status;
-use crate::{Config, Event, Message, Swim};
+use crate::{Config, Event, Message, Swim, Unreachable};
 use bruit_proto::{Context, Duration, Origin, PeerId, Time, mix};
 
 /// The maximum number of dead and left members retained, with their addresses.
@@ -169,6 +169,10 @@ impl Swim {
         let Some(index) = turn.checked_rem(missing().count() as u64) else { return };
         let peer = missing().nth(index as usize).expect("the index is below the count").id();
         self.active.isolation.missing_pings = self.active.isolation.missing_pings.wrapping_add(1);
+        if matches!(self.unreachable(), Some(Unreachable::Datagrams { .. })) {
+            // The ack would probably not arrive.
+            return self.reconcile(cx, peer);
+        }
         let seq = self.next_seq();
         cx.send(peer, Message::Ping { seq, digest: self.members.digest() });
     }

@@ -161,6 +161,11 @@ fn scenarios_that_need_more_than_two_factors_pass() {
         "seeds=first,n0=leave:kept:3,n1=power:old:1,n2=kill:none:2,tcp=n0,remedy",
         // Each of several missing members is pinged within seconds.
         "seeds=none,n0=kill:never,n1=kill:none:2,n2=runs,cut=n2,joiner,remedy,remove",
+        // A node that is cut off takes a rebuilt member as a witness.
+        "seeds=first,n0=power:none:1,n1=runs,n2=kill:none:2,expect,remedy",
+        "seeds=name,n0=runs,n1=kill:never,n2=power:none:1,tcp=n1,remove",
+        // A node without UDP looks for missing members over TCP.
+        "seeds=name,n0=power:old:2,n1=power:old:3,n2=leave:wiped:3,udp=n0,joiner,remedy",
     ];
     for seed in 1..=5 {
         assert_pass(&scenarios.map(|text| text.parse().unwrap()), seed);

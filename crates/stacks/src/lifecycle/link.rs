@@ -49,6 +49,8 @@ pub(super) struct Link {
     pub(super) lost: BTreeSet<PeerId>,
     /// The members that were lost and are live again.
     returned: BTreeSet<PeerId>,
+    /// The live peers that this node had not known when it last was a member. Bounded by the member table.
+    newcomers: BTreeSet<PeerId>,
     witness: Option<Witness>,
     pub(super) listening: Listening,
     pub(super) has_met_peer: bool,
@@ -93,6 +95,7 @@ impl Link {
             marker,
             lost: BTreeSet::new(),
             returned: BTreeSet::new(),
+            newcomers: BTreeSet::new(),
             witness: None,
             listening: Listening::new(swim),
             has_met_peer: false,
@@ -122,7 +125,8 @@ impl Link {
             Standing::Member => true,
             _ if mutant("unconfirmed peer vouches for the cluster") => true,
             Standing::Unconfirmed => self.knows_cluster(),
-            Standing::New { .. } => self.returned.contains(&witness.peer),
+            // A member that was rebuilt is still a node that this one knew.
+            Standing::New { .. } => self.knows_cluster() && !self.newcomers.contains(&witness.peer),
         };
         let is_worse = witness.digest != swim.digest() && self.confirmation(swim).is_some();
         if counts && !is_worse && self.phase != Phase::Member {
@@ -143,6 +147,9 @@ impl Link {
     }
 
     pub(super) fn on_member(&mut self, swim: &Swim, peer: PeerId, change: Change, now: Time) {
+        if matches!(change, Change::Down | Change::Left) {
+            self.newcomers.remove(&peer);
+        }
         match change {
             Change::Up => self.on_member_up(peer, now),
             Change::Down if self.past == Past::Member && !swim.is_partial() && !has_witness(swim, peer) => {
@@ -171,6 +178,8 @@ impl Link {
             self.listening.set(now + LISTEN_TIME);
         } else if is_first && !self.knows_cluster() {
             self.listening.on_first_peer(now);
+        } else if self.knows_cluster() && self.phase != Phase::Member {
+            self.newcomers.insert(peer);
         }
     }
 
@@ -276,6 +285,7 @@ impl Lifecycle {
         link.past = Past::Member;
         link.lost.clear();
         link.returned.clear();
+        link.newcomers.clear();
         link.witness = None;
         link.listening.set(cx.now);
         link.was_overridden |= std::mem::take(&mut link.is_overridden);
