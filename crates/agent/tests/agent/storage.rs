@@ -9,7 +9,7 @@ use crate::machine::{Agent, Machine, assert_exit, skipped, text};
 use crate::wait::until;
 use std::fs::{self, File};
 use std::io::Write;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::process::Command;
 
 /// Writes a file for `kv import` with this many keys and values of this size, and returns its path.
@@ -186,8 +186,12 @@ fn records_that_compaction_finds_damaged_are_written_again_from_memory() {
         flip(&log, (before + fs::metadata(&log).unwrap().len()) / 2);
     }
     assert_exit(&machine.bruit(&["kv", "import", &rows(&machine, 3, 100_000)]), 0);
-    let has_marker_deletion = || fs::read(&log).unwrap().windows(4).any(|change| change == [2, 8, b'd', 0]);
-    until("the marker is deleted", || fs::exists(machine.path("data/kv.damaged")).unwrap() && has_marker_deletion());
+    let is_replaced =
+        || fs::metadata(machine.path("data/kv.damaged")).is_ok_and(|old| old.ino() != fs::metadata(&log).unwrap().ino());
+    // A second compaction drops the marker row together with its deletion.
+    let is_marked =
+        || fs::read(&log).unwrap().windows(4).rfind(|change| change[..3] == [2, 8, b'd']).is_some_and(|change| change[3] != 0);
+    until("the marker is deleted", || is_replaced() && !is_marked());
     agent.signal("-TERM");
     let logged = agent.wait().1;
     assert!(logged.contains("compaction found damaged records"), "{logged}");
