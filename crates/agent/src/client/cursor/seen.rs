@@ -59,6 +59,9 @@ pub(in crate::client) struct Seen {
     /// The window at that time, if the cursor is of an earlier release. It may or may not have seen these events.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     uncertain: Vec<Run>,
+    /// Holes below this Lamport time may have been closed while their events were still missing.
+    #[serde(default)]
+    closed_below: u64,
     /// The run that has changed last comes last.
     runs: Vec<Run>,
 }
@@ -114,6 +117,11 @@ impl Seen {
         let is_later = |since_ms| received_ms.saturating_sub(age_ms) >= since_ms || (self.has_earlier && received_ms < since_ms);
         self.since_ms.is_some_and(is_later)
             || self.runs.iter().any(|run| run.handled > 0 && stamp.serials_since(&run.last).is_some())
+    }
+
+    /// Returns whether an event that is not new may never have been passed, because it is late and its hole may have been closed.
+    pub(in crate::client) fn may_have_skipped(&self, event: &Activity) -> bool {
+        event.late == Some(true) && stamp(event).is_some_and(|stamp| stamp.ltime < self.closed_below && self.contains(&stamp))
     }
 
     fn contains(&self, stamp: &Stamp) -> bool {
@@ -172,6 +180,7 @@ impl Seen {
         holes.truncate(holes.len().saturating_sub(MAX_HOLES));
         let mut is_kept = vec![true; self.runs.len()];
         for (earlier, later) in holes {
+            self.closed_below = self.closed_below.max(self.runs[later].first.ltime);
             self.runs[later] = self.runs[earlier].joined(self.runs[later]);
             is_kept[earlier] = false;
         }
@@ -270,6 +279,9 @@ mod tests {
         seen.shrink(u64::MAX);
         assert_eq!(seen.runs.len(), MAX_HOLES + 1);
         assert!((2..=2_000).step_by(2).all(|n| !seen.is_new(&nth(n))) && seen.is_new(&nth(1_999)));
+        let late = |n| Activity { late: Some(true), ..nth(n) };
+        assert!((3..2_000).step_by(2).all(|n| seen.is_new(&late(n)) != seen.may_have_skipped(&late(n))));
+        assert!(!seen.may_have_skipped(&late(1_998)) && !seen.may_have_skipped(&nth(4)));
         for origin in 2..5_000 {
             seen.handle(&event(origin, 1, 2_000 + origin));
         }

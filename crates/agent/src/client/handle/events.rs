@@ -121,9 +121,12 @@ impl Reader {
         let received_ms = activity.at_ms.as_ref().and_then(serde_json::Number::as_f64).unwrap_or_default() as u64;
         let (record, missed) = (Record { id: id.into(), received_ms }, activity.missed.unwrap_or_default());
         let is_new = activity.kind == Kind::Event && self.output.seen.lock().is_new(&activity);
+        let is_selected = activity.name.as_ref().is_some_and(|name| self.handler.filter.users.contains(name));
         match activity.kind {
-            Kind::Event if is_new && activity.name.as_ref().is_some_and(|name| self.handler.filter.users.contains(name)) => {
-                self.enqueue(Job::User(record, Box::new(activity))).await;
+            Kind::Event if is_selected && is_new => self.enqueue(Job::User(record, Box::new(activity))).await,
+            Kind::Event if is_selected && self.output.seen.lock().may_have_skipped(&activity) => {
+                let id = activity.id.unwrap_or_default();
+                self.handler.log(format_args!("gap: event {id} is skipped, because it is too late to tell whether it has run"));
             }
             Kind::Event => self.output.seen.lock().pass(&activity),
             Kind::Up | Kind::Dead | Kind::Left | Kind::Changed if self.handler.tracks_members() => {
