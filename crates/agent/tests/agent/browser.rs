@@ -12,10 +12,10 @@ use std::sync::{Condvar, Mutex};
 
 /// The directory of the JavaScript test files.
 const TEST_DIR: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/agent/browser");
-/// The directory of the screenshots that README.md shows.
+/// The directory of the screenshots that the manual shows.
 const PICTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs");
 /// The file names of those screenshots.
-const SCREENSHOTS: [&str; 2] = ["page.png", "lab-page.png"];
+const SCREENSHOTS: [&str; 3] = ["page.png", "lab-page.png", "dashboard.png"];
 const MAX_SCREENSHOT_BYTES: u64 = 300_000;
 /// Number of ports reserved for the agents of one JavaScript test file.
 const PORTS: usize = 16;

@@ -1,7 +1,7 @@
 // Helpers for Chromium. Each page records its console errors.
 
 import assert from "node:assert/strict";
-import { readFileSync } from "node:fs";
+import { copyFileSync, readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { join } from "node:path";
 import { TIMEOUT_MS } from "./bruit.mjs";
@@ -52,8 +52,8 @@ export async function open({ fullFrameRate = false } = {}) {
     args: ARGS,
   });
   /** Opens a page in a new browser context. Its `faults` property collects console errors and uncaught exceptions. */
-  async function visit(address, { viewport = SCREEN, colorScheme = "light", scale = 1, prepare = async () => {} } = {}) {
-    const deviceScaleFactor = viewport === PHONE ? 2 : scale;
+  async function visit(address, { viewport = SCREEN, colorScheme = "light", prepare = async () => {} } = {}) {
+    const deviceScaleFactor = viewport === PHONE ? 2 : 1;
     // The certificates of the tests are self-signed.
     const context = await browser.newContext({ viewport, colorScheme, deviceScaleFactor, ignoreHTTPSErrors: true });
     context.setDefaultTimeout(TIMEOUT_MS);
@@ -119,6 +119,12 @@ export async function violations(page) {
 /** Screenshots are kept as artefacts of the run. */
 export function shot(page, name) {
   return page.screenshot({ path: join(FOLDER, `${name}.png`) });
+}
+
+/** Takes a screenshot that the manual shows. With `UPDATE_PAGE` it replaces the manual's picture. */
+export async function illustrate(page, name) {
+  await shot(page, name);
+  if (process.env.UPDATE_PAGE) copyFileSync(join(FOLDER, `${name}.png`), join(process.env.PICTURES, `${name}.png`));
 }
 
 /** Asserts that the page has logged no errors or warnings. */

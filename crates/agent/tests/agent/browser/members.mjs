@@ -94,6 +94,30 @@ test("a crashed member moves to the top with its explanation, and its name and t
   assertNoErrors(page);
 });
 
+test("a member's details list its services, and hide internal keys but not a user's key with such a name", async () => {
+  command(here, "service", "add", "postgres", "--port", "5432", "--agent", "db");
+  command(here, "state", "set", "ring", "gold", "--agent", "db");
+  const page = await browser.visit(`${first.page}/#members?member=db`);
+  await untilText(page, DETAILS, /Services\s+postgres[^]*ring\s+gold/);
+  assert.deepEqual(await page.locator(".state-values tbody th").allTextContents(), ["ring"]);
+  await shot(page, "member-details");
+  await page.click(`${DETAILS} >> text=postgres`);
+  await untilText(page, "#view-services", /Services \/ postgres/);
+  assertNoErrors(page);
+});
+
+test("an agent that confirmed a suspicion does not claim that it had not probed", async () => {
+  const accusers = [{ node: "web-10", at_ms: 1_000 }];
+  const suspicion = { at_ms: 1_000, incarnation: 0, heard_from: "web-10", accusers, own_health: 0, own_probe: [], phi: null };
+  const prepare = (page) => page.route("**/why", (route) => route.fulfill({ json: { phi: null, case: suspicion } }));
+  const page = await browser.visit(`${first.page}/#members?member=db`, { prepare });
+  await untilText(page, DETAILS, /had not probed/);
+  accusers.push({ node: "web-2", at_ms: 1_200 });
+  await untilText(page, DETAILS, /This agent confirmed the suspicion/);
+  assert.doesNotMatch(await page.innerText(DETAILS), /had not probed/);
+  assertNoErrors(page);
+});
+
 test("a failing health check is shown on every view with its cause and remedy, until it passes", async () => {
   const seed = `127.0.0.1:${freePort()}`;
   const page = await browser.visit((await start("lonely", "--join", seed)).page);

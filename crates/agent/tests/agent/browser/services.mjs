@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { before, test } from "node:test";
 import { command, freePort, json } from "./bruit.mjs";
-import { assertNoErrors, shot } from "./browser.mjs";
+import { assertNoErrors, illustrate, shot } from "./browser.mjs";
 import { assertPresentable, elementCount, fixture, MARKUP, MAX_ELEMENTS, rowIds, untilRows, untilText } from "./dashboard.mjs";
 
 const VIEW = "#view-services";
@@ -25,7 +25,7 @@ test("the view follows registrations, failures and crashes", async () => {
   service("a", "add", "web", "--port", "8080", "--check-ttl", "1h");
   service("a", "fail", "web", "--reason", MARKUP);
   service("b", "add", "web", "--port", "8081", "--tag", `note=${MARKUP}`);
-  await untilText(page, VIEW, /2 services, 3 instances[^]*web\s+degraded\s+1 of 2\s+api\s+healthy\s+1 of 1/);
+  await untilText(page, VIEW, /2 services, 3 instances[^]*web\s+degraded\s+1 of 2\s+api\s+passing\s+1 of 1/);
   await shot(page, "services");
 
   await page.click("tr[data-id=web] td");
@@ -34,10 +34,34 @@ test("the view follows registrations, failures and crashes", async () => {
   await assertPresentable(page);
   await shot(page, "service-instances");
   await second.stop();
-  await untilText(page, `${VIEW} tr[data-id=b]`, /down[^]*the node is down/);
+  await untilText(page, `${VIEW} tr[data-id=b]`, /^b\s+dead\s[^]*the node is/);
   await page.goBack();
-  await untilText(page, VIEW, /web\s+down\s+0 of 2/);
+  await untilText(page, VIEW, /web\s+failing\s+0 of 2/);
   assertNoErrors(page);
+});
+
+test("the manual's screenshot is captured", async () => {
+  const cluster = {
+    "web-1": { web: 8080, api: 9000, metrics: 9100 },
+    "web-2": { web: 8080, api: 9000, metrics: 9100 },
+    "web-3": { web: 8080, api: 9000, metrics: 9100 },
+    "db-1": { postgres: 5432, redis: 6379, mailer: 2525, metrics: 9100 },
+  };
+  const seed = `127.0.0.1:${freePort()}`;
+  const agents = [];
+  for (const [node, services] of Object.entries(cluster)) {
+    agents.push(await start(node, agents.length === 0 ? "--bind" : "--join", seed));
+    for (const [name, port] of Object.entries(services)) {
+      command(here, "service", "add", name, "--port", String(port), "--check-ttl", "1h", "--agent", node);
+      const isFailing = name === "mailer" || (name === "api" && node === "web-2");
+      command(here, "service", isFailing ? "fail" : "pass", name, "--agent", node);
+    }
+  }
+  const page = await browser.visit(`${agents[0].page}/#services`, { viewport: { width: 1180, height: 390 } });
+  await untilText(page, VIEW, /6 services, 13 instances[^]*mailer\s+failing[^]*degraded\s+2 of 3(\s+\w+\s+passing\s+\d of \d){4}/);
+  await untilText(page, ".top", /4 alive[^]*healthy/);
+  await illustrate(page, "dashboard");
+  await Promise.all(agents.map(({ stop }) => stop()));
 });
 
 test("10,000 services or instances are paged, with failures first", async () => {
@@ -55,7 +79,7 @@ test("10,000 services or instances are paged, with failures first", async () => 
   await untilText(page, `${VIEW} .pager`, /1–50 of 10,000/);
   assert.deepEqual((await rowIds(page)).slice(0, 3), ["s7000", "s0", "s1"]);
   await page.click(`${VIEW} >> text=s7000`);
-  await untilText(page, VIEW, /9,999 of 10,000 healthy[^]*Stale[^]*node-1234\s+draining\s+\[fd00::1234\]:80/);
+  await untilText(page, VIEW, /9,999 of 10,000 passing[^]*Stale[^]*node-1234\s+draining\s+\[fd00::1234\]:80/);
   await shot(page, "service-many");
   await page.click(`${VIEW} >> text=Next`);
   await untilText(page, `${VIEW} .pager`, /51–100 of 10,000/);

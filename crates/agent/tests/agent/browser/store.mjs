@@ -39,7 +39,7 @@ async function save(page, button = "Save") {
   await page.locator(".editor").waitFor({ state: "hidden" });
 }
 
-test("keys are browsed by prefix with their versions and TTLs, and each step has a URL", async () => {
+test("keys are browsed by prefix with their write times and TTLs, and each step has a URL", async () => {
   const page = await browser.visit(url({}));
   await untilText(page, "#view-kv", /synced[^]*The store is empty/);
   await write({ key: "app/db/host", value: "db-1" }, { key: "app/lease", value: "x", ttl: "3h" }, { key: "motd", value: "hi" });
@@ -47,10 +47,12 @@ test("keys are browsed by prefix with their versions and TTLs, and each step has
   await page.click("tbody >> text=app/");
   await untilRows(page, ["app/db/", "app/lease"]);
   const { version } = await read("app/lease");
-  await untilText(page, "tr[data-id='app/lease']", new RegExp(`${version}\\s+2 h \\d+ min`));
+  await untilText(page, "tr[data-id='app/lease']", /\d\d:\d\d:\d\d\s+2 h \d+ min/);
   await page.click("tbody >> text=lease");
   await untilText(page, DETAILS, new RegExp(`${version}[^]*expires in 2 h`));
   assert.equal(new URL(page.url()).hash, "#kv?prefix=app/&key=app/lease");
+  const lines = await page.locator("#sync-state > *").evaluateAll((parts) => parts.map((part) => part.offsetTop));
+  assert.equal(new Set(lines).size, 1, "the status line wraps");
   await shot(page, "keys");
   await assertPresentable(page);
   await page.goBack();

@@ -1,6 +1,7 @@
-// The details of one member: its record, why it has its status, and its endpoint state.
+// The details of one member: its record, why it has its status, its services and its endpoint state.
 
 import { h } from "../dom.js";
+import { href } from "../route.js";
 import { duration } from "../words.js";
 import { age, counted, dateTime, printable } from "./format.js";
 import { patch } from "./patch.js";
@@ -8,11 +9,20 @@ import { Resource } from "./resource.js";
 import { facts, literal, loadState, statusLabel } from "./widgets.js";
 
 /** @import {Member} from "../types.js" */
-/** @import {Context, Endpoint, Explanation, Suspicion} from "./types.js" */
+/** @import {Context, Endpoint, Explanation, StateValue, Suspicion} from "./types.js" */
 
 const POLL_MS = 3_000;
 /** The number of endpoint state values that are shown. A member may have written thousands of shared keys. */
 const MAX_VALUES = 100;
+
+/** The values with which protocols announce themselves, by key. With any other value, the key is the user's own. */
+const ANNOUNCEMENTS = new Map([
+  ["kv", /^1$/],
+  ["aggregate", /^1$/],
+  ["bruit.wire", /^\d+$/],
+  ["bruit.keys", /^keys=/],
+  ["ring", /^(joining|ready|leaving|left)( |$)/],
+]);
 
 const PROBE_STEPS = new Map([
   ["ping", "Direct ping"],
@@ -58,6 +68,7 @@ export class MemberDetails {
     if (!member) return patch(this.element, loadState(members, context) ?? soft("This agent knows no member with this name."));
     const { name, status, since_ms, addresses, incarnation, tags } = member;
     const phi = this.#why.data?.phi ?? null;
+    const services = this.#state.data?.[0]?.values.filter(isService) ?? [];
     patch(
       this.element,
       facts(
@@ -68,6 +79,7 @@ export class MemberDetails {
       ),
       section("why", `Why it is ${status === "left" ? "marked as left" : status}`, ...this.#explanation(context, name)),
       section("tags", "Tags", Object.keys(tags).length > 0 ? tagList(tags, Infinity) : soft("No tags.")),
+      services.length > 0 ? section("services", "Services", serviceList(services)) : null,
       section("state", "Endpoint state", ...this.#endpointState(context)),
     );
   }
@@ -77,7 +89,7 @@ export class MemberDetails {
     if (isDotSegment(name)) return [soft(`A browser cannot request this name. Run: bruit why ${name}`)];
     const why = this.#why.data;
     if (why && !why.case) return [soft("This agent has no record of a suspicion.")];
-    return [loadState(this.#why, context), ...(why?.case ? suspicionReport(why.case) : [])];
+    return [loadState(this.#why, context), ...(why?.case ? suspicionReport(why.case, context.me) : [])];
   }
 
   /** @param {Context} context */
@@ -119,19 +131,22 @@ export function tagList(tags, limit) {
 /**
  * Describes the last suspicion as `bruit why` does, with times relative to its start.
  * @param {Suspicion} suspicion
+ * @param {string} me The name of this agent.
  */
-function suspicionReport(suspicion) {
+function suspicionReport(suspicion, me) {
   const { at_ms: start, incarnation, heard_from, accusers, own_health, own_probe, phi, end } = suspicion;
   if (accusers.length === 0) return [h("p", {}, end ? `${outcome(end)}, at ${dateTime(end.at_ms)}.` : "Still suspected.")];
   const source = heard_from === null ? "detected by this agent" : `reported by ${printable(heard_from)}`;
-  const steps = stepsOf(suspicion).map(({ at, text }) => {
+  const steps = stepsOf(suspicion, me).map(({ at, text }) => {
     const offset = `${at < start ? "−" : "+"}${duration(Math.abs(at - start))}`;
     return h("li", {}, h("span", { class: "number" }, offset), h("span", {}, text));
   });
+  // `own_probe` has only the steps before the suspicion. A later probe that failed makes this agent an accuser.
+  const hasProbed = own_probe.length > 0 || accusers.some(({ node }) => node === me);
   const notes = [
     end ? "" : "The member can still refute the suspicion.",
-    own_probe.length > 0 ? "" : "This agent had not probed the member.",
-    `Local health was ${own_health} (0 is healthy, 7 the worst)${phi === null ? "" : `, and phi ${phi.toFixed(2)}`}.`,
+    hasProbed ? "" : "This agent had not probed the member.",
+    `This agent's local health score was ${own_health} (0 is the best, 7 the worst)${phi === null ? "" : `, and phi ${phi.toFixed(2)}`}.`,
   ];
   return [
     h("p", {}, `Last suspected at ${dateTime(start)} in incarnation ${incarnation}, ${source}.`),
@@ -143,15 +158,16 @@ function suspicionReport(suspicion) {
 /**
  * Returns the steps of the local probe, the accusations and the outcome, in order of time.
  * @param {Suspicion} suspicion
+ * @param {string} me
  */
-function stepsOf({ own_probe, accusers, end }) {
+function stepsOf({ own_probe, accusers, end }, me) {
   const probe = [...Map.groupBy(own_probe, ({ at_ms, what }) => `${at_ms} ${what}`).values()].map((alike) => {
     const [{ at_ms, what }] = alike;
     const helpers = alike.flatMap(({ helper }) => (helper === null ? [] : printable(helper)));
     return { at: at_ms, text: `${PROBE_STEPS.get(what) ?? what} ${helpers.join(", ")}`.trim() };
   });
   const accusations = accusers.map(({ node, at_ms }, i) => {
-    return { at: at_ms, text: `${printable(node)} ${i === 0 ? "raised" : "confirmed"} the suspicion` };
+    return { at: at_ms, text: `${node === me ? "This agent" : printable(node)} ${i === 0 ? "raised" : "confirmed"} the suspicion` };
   });
   return [...probe, ...accusations, ...(end ? [{ at: end.at_ms, text: outcome(end) }] : [])].sort((a, b) => a.at - b.at);
 }
@@ -162,9 +178,33 @@ function outcome({ how, heard_from }) {
   return heard_from === null ? local : `${reported}, reported by ${printable(heard_from)}`;
 }
 
+/** @param {StateValue} value */
+function isService({ namespace, key, value }) {
+  return namespace === undefined && /^@[a-z0-9-]+$/.test(key) && value.startsWith("service/1 ");
+}
+
+/**
+ * Returns whether bruit itself wrote a value. The rules are those of `internal_keys.rs` in the crate `stacks`.
+ * @param {StateValue} entry
+ */
+function isInternal(entry) {
+  const { namespace, key, value } = entry;
+  if (namespace !== undefined) return namespace === "ring-owners" && /^[0-9a-f]{16}$/.test(key);
+  return isService(entry) || (ANNOUNCEMENTS.get(key)?.test(value) ?? false);
+}
+
+/** @param {StateValue[]} services */
+function serviceList(services) {
+  const names = services.map(({ key }) => key.slice(1));
+  const items = names.map((service) => h("li", {}, h("a", { href: href("services", { service }) }, literal(service))));
+  return h("ul", { class: "tags" }, ...items);
+}
+
 /** @param {Endpoint} endpoint */
-function stateReport({ generation, version, values }) {
-  const summary = soft(`Generation ${generation}, version ${version}, ${counted(values.length, "value")}.`);
+function stateReport({ generation, version, values: all }) {
+  const values = all.filter((value) => !isInternal(value));
+  const count = values.length > 0 ? counted(values.length, "value") : "No values";
+  const summary = soft(`${count}. Generation ${generation}, version ${version}.`);
   if (values.length === 0) return [summary];
   const rows = values.slice(0, MAX_VALUES).map(({ namespace, key, value, version }) => {
     const name = h("th", { scope: "row" }, literal(namespace === undefined ? key : `${namespace}/${key}`));

@@ -26,7 +26,7 @@ const tagsText = ({ tags }) => Object.entries(tags).map(([key, value]) => `${key
 const COLUMNS = [
   { id: "name", label: "Name", compare: (a, b) => inOrder(a.name, b.name) },
   { id: "status", label: "Status", compare: (a, b) => STATUSES.indexOf(a.status) - STATUSES.indexOf(b.status) },
-  { id: "since", label: "For", compare: (a, b) => a.since_ms - b.since_ms },
+  { id: "since", label: "Time in status", compare: (a, b) => a.since_ms - b.since_ms },
   { id: "address", label: "Address", compare: (a, b) => inOrder(a.addresses[0], b.addresses[0]) },
   { id: "tags", label: "Tags", compare: (a, b) => inOrder(tagsText(a), tagsText(b)) },
 ];

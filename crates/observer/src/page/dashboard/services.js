@@ -33,9 +33,9 @@ const label = (text, style) => h("span", { class: `says ${style}` }, text);
 
 /** The conditions of a service, worst first. */
 const CONDITIONS = [
-  { text: "down", style: "dead" },
+  { text: "failing", style: "dead" },
   { text: "degraded", style: "suspect" },
-  { text: "healthy", style: "alive" },
+  { text: "passing", style: "alive" },
 ];
 
 /** @param {ServiceSummary} service */
@@ -44,7 +44,7 @@ const rankOf = ({ healthy, instances }) => (healthy === 0 ? 0 : healthy < instan
 /** @type {Table<ServiceSummary>} */
 const SERVICES = {
   label: "Services",
-  columns: [["name", "Name"], ["status", "Status"], ["healthy", "Healthy instances"]],
+  columns: [["name", "Name"], ["status", "Status"], ["passing", "Passing instances"]],
   name: ({ name }) => name,
   text: (service) => `${service.name} ${CONDITIONS[rankOf(service)].text}`,
   rank: rankOf,
@@ -61,8 +61,8 @@ const SERVICES = {
 /** @param {Instance} instance */
 const endpoint = ({ address, port }) => (address.includes(":") ? `[${address}]:${port}` : `${address}:${port}`);
 
-/** A dead node's last status may be `passing`. @param {Instance} instance */
-const statusOf = ({ status, healthy }) => (status === "passing" && !healthy ? "down" : status);
+/** The last status that a dead node published may be `passing`. @param {Instance} instance */
+const statusOf = ({ status, healthy }) => (status === "passing" && !healthy ? "dead" : status);
 
 /** @type {Table<Instance>} */
 const INSTANCES = {
@@ -129,7 +129,7 @@ export class ServicesView {
     const [service, { services = [], instances = [] }] = [this.#params.get("service"), this.#listing.data ?? {}];
     patch(this.#title, ...(service ? [h("a", { href: href("services") }, "Services"), " / ", literal(service)] : ["Services"]));
     if (service) {
-      const summary = `${integer(instances.filter(({ healthy }) => healthy).length)} of ${integer(instances.length)} healthy`;
+      const summary = `${integer(instances.filter(({ healthy }) => healthy).length)} of ${integer(instances.length)} passing`;
       this.#renderTable(context, INSTANCES, instances, summary, placeholder("No instances", "No member offers this service."));
     } else {
       const total = services.reduce((sum, { instances }) => sum + instances, 0);

@@ -4,7 +4,7 @@ import { byId, h } from "../dom.js";
 import { href } from "../route.js";
 import { mayWriteKey } from "../token.js";
 import { EntryDetails } from "./entry.js";
-import { age, counted, size } from "./format.js";
+import { age, counted, dateTime, size } from "./format.js";
 import { patch } from "./patch.js";
 import { Resource } from "./resource.js";
 import { DetailsPane, literal, loadState, message, PAGE_SIZE, pageLink, placeholder, SearchField, tableArea } from "./widgets.js";
@@ -50,7 +50,8 @@ export class StoreView {
     const list = h(
       "div",
       { class: "card listing" },
-      h("div", { class: "toolbar" }, h("h2", {}, "Keys"), this.#search.element, this.#status, this.#actions),
+      h("div", { class: "toolbar" }, h("h2", {}, "Keys"), this.#search.element, this.#actions),
+      this.#status,
       h("div", { class: "toolbar" }, this.#breadcrumbs, this.#pager),
       this.#table,
     );
@@ -176,7 +177,7 @@ export class StoreView {
       if (this.#prefix) return placeholder("No key has this prefix", "Prefixes are case-sensitive.");
       return placeholder("The store is empty", "Add a key with ", h("code", {}, "bruit kv put KEY VALUE"), ".");
     }
-    const headers = ["Key", "Value", "Size", "Version", "TTL"].map((label) => {
+    const headers = ["Key", "Value", "Size", "Written", "TTL"].map((label) => {
       return h("th", { scope: "col", class: `column-${label.toLowerCase()}` }, label);
     });
     return h(
@@ -204,7 +205,7 @@ export class StoreView {
       h("th", { scope: "row" }, link),
       h("td", { class: "mono soft preview" }, preview),
       h("td", { class: "number" }, size(entry.size)),
-      h("td", { class: "mono soft version", title: entry.version }, entry.version),
+      h("td", { class: "soft written" }, dateTime(entry.at_ms)),
       h("td", { class: "ttl" }, entry.left_ms === null ? "" : age(entry.left_ms - this.#listing.age(now))),
     );
   }
@@ -241,7 +242,7 @@ function syncState({ state, stage, keys, bytes, max, members, last_comparison_ms
   const label = h("span", { class: `says ${tone}` }, state.replace("-", " "));
   // The size of an incomplete replica is not that of the store.
   if (stage !== "whole") return [label];
-  const figures = [counted(keys, "key"), `${size(bytes)} of ${size(max)}`, counted(members.length + 1, "replica")];
-  if (last_comparison_ms !== null) figures.push(`last match ${age(last_comparison_ms + elapsed)} ago`);
-  return [label, h("span", { class: "soft" }, figures.join(" · "))];
+  const figures = [counted(keys, "key"), `${size(bytes)} of ${size(max)} used`, counted(members.length + 1, "replica")];
+  if (last_comparison_ms !== null) figures.push(`last sync with a peer ${age(last_comparison_ms + elapsed)} ago`);
+  return [label, ...figures.map((figure) => h("span", { class: "soft" }, figure))];
 }
