@@ -49,7 +49,7 @@ export const VIEWS = {
   },
   overlay: {
     name: "overlay",
-    states: ["no live neighbour", "some are down", "all are live"],
+    states: ["no live neighbour", "some crashed", "all are live"],
     edges: "neighbours",
     chart: "component",
     summary: (_, { cycles }) => {

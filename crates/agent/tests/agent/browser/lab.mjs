@@ -1,11 +1,9 @@
 // The lab's page shows the same runs as the command line. Covers hashes, stepping, the shared clock and URL settings.
 
 import assert from "node:assert/strict";
-import { copyFileSync } from "node:fs";
-import { join } from "node:path";
 import { after, afterEach, before, test } from "node:test";
 import { jsonLines, lab } from "./bruit.mjs";
-import { FOLDER, frames, open, PHONE, assertNoErrors, SCREEN, shot, until, violations } from "./browser.mjs";
+import { frames, illustrate, open, PHONE, assertNoErrors, SCREEN, shot, until, violations } from "./browser.mjs";
 import { nextFrame, press, waitForRuns } from "./lab_helpers.mjs";
 
 let running, browser;
@@ -225,9 +223,12 @@ for (const colorScheme of ["light", "dark"]) {
   });
 }
 
-test("the README screenshot is captured", async () => {
+test("the manual's screenshot explains the states, and its fields line up", async () => {
   const page = await browser.visit(address({ preset: "push-pull", at: "8.05" }), { viewport: { width: 1500, height: 900 } });
   await waitForRuns(page, 3);
-  await shot(page, "lab");
-  if (process.env.UPDATE_PAGE) copyFileSync(join(FOLDER, "lab.png"), join(process.env.PICTURES, "lab-page.png"));
+  await page.locator("#terms", { hasText: "removed one has the update" }).waitFor();
+  const top = async (id) => (await page.locator(`label[for="${id}"]`).boundingBox()).y;
+  assert.equal(await top("setup-k"), await top("setup-stop"));
+  assert.equal(await top("crash-share"), await top("crash-after"));
+  await illustrate(page, "lab-page");
 });
