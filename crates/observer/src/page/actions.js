@@ -10,14 +10,16 @@ import { h, say } from "./dom.js";
 /**
  * @param {Node} node
  * @param {World} world
- * @param {() => void} onAction Called before an action, which may make the node unavailable.
+ * @param {object} [options]
+ * @param {() => void} [options.onAction] Called before an action, which may make the node unavailable.
+ * @param {boolean} [options.partitions] Whether to include the buttons that partition the node and heal all partitions.
  * @returns {HTMLElement[]}
  */
-export function actions(node, world, onAction) {
+export function actions(node, world, { onAction = () => {}, partitions = false } = {}) {
   const code = h("code", { class: "command", tabindex: 0, "aria-label": "Equivalent command" });
   const problem = h("p", { class: "problem", role: "alert", hidden: true });
   const perform = async (/** @type {string} */ path, /** @type {unknown} */ body) => {
-    world.clock.goLive();
+    world.showPresent();
     onAction();
     const error = await ask("POST", `/v1/demo/${path}`, body);
     problem.hidden = error === "";
@@ -25,14 +27,16 @@ export function actions(node, world, onAction) {
   };
   const target = { node: node.name };
   const seed = [...world.moment.nodes.values()].find((other) => other.name !== node.name)?.address ?? "";
+  const canCut = partitions && node.runs === "runs";
+  const canHeal = partitions && node.runs === "cut";
   /** @type {[label: string, applies: boolean, command: string, perform: () => void][]} */
   const all = [
     ["Kill", node.runs !== "stopped", commands.signal("KILL", node.name), () => perform("kill", target)],
     ["Pause", node.runs === "runs" || node.runs === "cut", commands.signal("STOP", node.name), () => perform("pause", target)],
     ["Resume", node.runs === "paused", commands.signal("CONT", node.name), () => perform("resume", target)],
     ["Restart", true, commands.restart(node, seed), () => perform("restart", target)],
-    ["Partition", node.runs === "runs", commands.cut([node], "both"), () => perform("cut", { nodes: [node.name], way: "both" })],
-    ["Heal all", node.runs === "cut", commands.cut([node], "both", true), () => perform("heal", {})],
+    ["Partition", canCut, commands.cut([node], "both"), () => perform("cut", { nodes: [node.name], way: "both" })],
+    ["Heal all", canHeal, commands.cut([node], "both", true), () => perform("heal", {})],
   ];
   const applicable = all.filter(([, applies]) => applies);
   const buttons = applicable.map(([label, , command, click]) => {

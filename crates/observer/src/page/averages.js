@@ -35,7 +35,7 @@ export class Averages {
 }
 
 /** Returns the standing query that the cluster view shows. @param {World} world @returns {Kept | undefined} */
-const shownQuery = ({ moment }) => moment.kept[0];
+const shownQuery = (world) => (world.shows("average") ? world.moment.kept[0] : undefined);
 
 /** Returns a node's value and average. @param {World} world @param {string} name @returns {Has | undefined} */
 export const has = (world, name) => shownQuery(world)?.nodes[name];

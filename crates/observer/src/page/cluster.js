@@ -1,7 +1,7 @@
 // The cluster view: the nodes, their status among their peers, packets in flight and an event's infection tree.
 
 import { has, isTrue, truth } from "./averages.js";
-import { byId, s, set } from "./dom.js";
+import { byId, h, s, set } from "./dom.js";
 import { Glyph } from "./glyph.js";
 import { sharpen } from "./ink.js";
 import { layout } from "./layout.js";
@@ -11,12 +11,18 @@ import { arrived, drawTree, GROWTH_MS } from "./tree.js";
 import { alike } from "./words.js";
 
 /** @import {Layout} from "./layout.js" */
-/** @import {World} from "./world.js" */
+/** @import {Layer, World} from "./world.js" */
 
 /** Returns the space for a label beside the outermost ring, in pixels: half a node, a gap and the name. */
 const labelWidth = (/** @type {number} */ characters) => 32 + 6.5 * Math.min(characters, 12);
 /** Below this width, in pixels, labels omit the prefix that all names share. */
 const NARROW_WIDTH = 480;
+/** The label of each layer's button. @type {[Layer, string][]} */
+const LAYERS = [
+  ["status", "Status"],
+  ["event", "Event path"],
+  ["average", "Average load"],
+];
 
 const reducedMotion = window.matchMedia("(prefers-reduced-motion: reduce)");
 
@@ -29,6 +35,10 @@ export class Cluster {
   #zones = s("g", { class: "zones", "aria-hidden": "true" });
   #nodes = s("g", {});
   #numbers = s("g", { class: "numbers", "aria-hidden": "true" });
+  #layers = LAYERS.map(([layer, label]) => {
+    const button = h("button", { type: "button", class: "quiet", click: () => this.#world.chooseLayer(layer) }, label);
+    return { layer, button };
+  });
   /** @type {Map<string, Glyph>} */
   #glyphs = new Map();
   /** @type {Layout} */
@@ -43,6 +53,7 @@ export class Cluster {
   constructor(world) {
     this.#world = world;
     this.#svg.append(this.#zones, this.#nodes, this.#numbers);
+    byId("layers").append(...this.#layers.map(({ button }) => button));
     new ResizeObserver(([entry]) => {
       this.#size = { width: entry.contentRect.width, height: entry.contentRect.height };
       world.revision += 1;
@@ -62,6 +73,11 @@ export class Cluster {
     const { moment, names } = this.#world;
     const nodes = names.flatMap((name) => moment.nodes.get(name) ?? []);
     byId("by-zone").hidden = new Set(nodes.map((node) => node.zone)).size < 2;
+    byId("layers").hidden = !this.#world.demo;
+    for (const { layer, button } of this.#layers) {
+      set(button, "aria-pressed", String(this.#world.shows(layer)));
+      button.disabled = layer === "event" && !this.#world.rumor;
+    }
     const { width, height } = this.#size;
     const layoutKey = `${width} ${height} ${this.#byZone} ${names.join(" ")}`;
     if (layoutKey !== this.#layoutKey) this.#arrange(nodes);
@@ -113,7 +129,7 @@ export class Cluster {
 
   /** Returns the infections that the animated tree has reached, by node name. */
   #infected() {
-    const { clock, moment, rumor } = this.#world;
+    const { clock, moment, drawnRumor: rumor } = this.#world;
     const infections = [...((rumor && moment.infections.get(rumor.id)) ?? [])];
     return new Map(infections.filter(([, infection]) => rumor && arrived(infection, rumor.at_ms, clock.shown, this.#growth)));
   }
@@ -130,7 +146,7 @@ export class Cluster {
 
   /** Draws the animated parts for the displayed time. */
   frame() {
-    const { clock, history, moment, rumor } = this.#world;
+    const { clock, history, moment, drawnRumor: rumor } = this.#world;
     const infected = this.#infected().size;
     if (infected !== this.#infectedCount) this.update();
     this.#infectedCount = infected;

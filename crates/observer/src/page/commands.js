@@ -21,7 +21,8 @@ export function write(at, key, value) {
 
 /** @param {"KILL" | "STOP" | "CONT"} signal @param {string} node */
 export function signal(signal, node) {
-  return `pkill -${signal} -f ${shellQuote(`agent --node ${node}`)}`;
+  // Without the final group, the pattern for n1 would also match n10.
+  return `pkill -${signal} -f ${shellQuote(`agent --node ${node}( |$)`)}`;
 }
 
 /** @param {Node} node @param {string} seed The address of another node. */
@@ -40,5 +41,5 @@ export function cut(nodes, way, heal = false) {
 
 /** @param {number} percent */
 export function loss(percent) {
-  return percent === 0 ? "tc qdisc del dev lo root" : `tc qdisc replace dev lo root netem loss ${percent}%`;
+  return `tc qdisc replace dev lo root netem loss ${percent}%`;
 }

@@ -1,5 +1,6 @@
 // The demo's controls, each with the equivalent command for real agents.
 
+import { actions } from "./actions.js";
 import { ask } from "./ask.js";
 import * as commands from "./commands.js";
 import { byId, h, say, set } from "./dom.js";
@@ -11,6 +12,9 @@ export class Controls {
   #world;
   #card = byId("controls");
   #node = h("select", { id: "control-at" });
+  #actions = h("div");
+  /** The node for which `#actions` was rendered, as JSON. */
+  #actionsKey = "";
   #event = h("input", { id: "control-event", value: "deploy", maxlength: 64, required: true, spellcheck: "false" });
   #payload = h("input", { id: "control-payload", value: "v2", maxlength: 400, spellcheck: "false" });
   #key = h("input", { id: "control-key", value: "version", maxlength: 64, required: true, spellcheck: "false" });
@@ -34,8 +38,9 @@ export class Controls {
   /** @param {World} world */
   constructor(world) {
     this.#world = world;
-    const node = h("div", { class: "row" }, labelled("Node", this.#node));
-    const say = h(
+    const note = h("p", { class: "soft small" }, "Each $ command does the same to real agents.");
+    const faults = h("div", { class: "faults" }, labelled("Node", this.#node), this.#actions);
+    const send = h(
       "form",
       { submit: (/** @type {Event} */ e) => this.#sendEvent(e) },
       h("div", { class: "row" }, labelled("Event", this.#event), labelled("Payload", this.#payload), button("Send")),
@@ -51,12 +56,14 @@ export class Controls {
       "form",
       { submit: (/** @type {Event} */ e) => this.#partition(e) },
       this.#picked,
-      h("div", { class: "row" }, labelled("Partition", this.#direction), button("Apply"), this.#healButton),
+      h("div", { class: "row" }, labelled("Block traffic", this.#direction), button("Apply"), this.#healButton),
       this.#commands.cut,
     );
-    const loss = h("form", {}, h("div", { class: "row" }, labelled("Loss", this.#loss), this.#lossOutput), this.#commands.loss);
+    const slider = h("div", { class: "row" }, labelled("Packet loss", this.#loss), this.#lossOutput);
+    const loss = h("form", {}, slider, this.#commands.loss);
+    this.#commands.loss.title = "Makes Linux drop packets on the loopback interface. To undo it: tc qdisc del dev lo root";
     this.#loss.addEventListener("change", () => this.#request("POST", "/v1/demo/loss", { percent: Number(this.#loss.value) }));
-    this.#card.append(h("h2", {}, "Controls"), this.#problem, node, say, this.#writeForm, cut, loss);
+    this.#card.append(h("h2", {}, "Controls"), note, this.#problem, faults, send, this.#writeForm, cut, loss);
     this.#card.addEventListener("input", () => this.#updateCommands());
   }
 
@@ -72,18 +79,25 @@ export class Controls {
       if (names.includes(previous)) this.#node.value = previous;
     }
     if (document.activeElement !== this.#loss) this.#loss.value = String(moment.loss);
-    const picked = this.#targets().map(({ name }) => name);
-    say(
-      this.#picked,
-      picked.length > 0 ? `Nodes to partition: ${picked.join(", ")}` : "Shift-click or Shift-Enter selects nodes to partition.",
-    );
     this.#updateCommands();
   }
 
-  /** Returns the nodes to partition: the multiple selection, or else the node whose panel is open. */
+  /** Renders the buttons that apply to the chosen node. If one has the focus, it passes to the button in its place. */
+  #updateActions() {
+    const node = this.#world.latest.nodes.get(this.#node.value);
+    const key = JSON.stringify(node);
+    if (!node || key === this.#actionsKey) return;
+    this.#actionsKey = key;
+    const buttons = () => [...this.#actions.querySelectorAll("button")];
+    const focused = buttons().findIndex((button) => button === document.activeElement);
+    this.#actions.replaceChildren(...actions(node, this.#world));
+    if (focused >= 0) (buttons()[focused] ?? buttons()[0]).focus({ preventScroll: true });
+  }
+
+  /** Returns the nodes to partition: the multiple selection, or else the node whose panel is open or that the list shows. */
   #targets() {
     const { picked, node, names, moment } = this.#world;
-    const selected = picked.size > 0 ? names.filter((name) => picked.has(name)) : node ? [node] : [];
+    const selected = picked.size > 0 ? names.filter((name) => picked.has(name)) : [node ?? this.#node.value];
     return selected.flatMap((name) => moment.nodes.get(name) ?? []);
   }
 
@@ -91,6 +105,8 @@ export class Controls {
     const at = this.#node.value;
     const direction = /** @type {Way} */ (this.#direction.value);
     const targets = this.#targets();
+    this.#updateActions();
+    say(this.#picked, `Partition ${targets.map(({ name }) => name).join(", ")}. Shift-click or Shift-Enter picks nodes.`);
     say(this.#commands.event, commands.event(at, this.#event.value, this.#payload.value));
     say(this.#commands.state, commands.write(at, this.#key.value, this.#value.value));
     say(this.#commands.cut, targets.length > 0 ? commands.cut(targets, direction) : "");
@@ -101,13 +117,14 @@ export class Controls {
     say(this.#commands.loss, commands.loss(Number(this.#loss.value)));
     say(this.#lossOutput, `${this.#loss.value} %`);
     this.#commands.cut.hidden = targets.length === 0;
+    this.#commands.loss.hidden = this.#loss.value === "0";
   }
 
   /** @param {Event} submit */
   #sendEvent(submit) {
     submit.preventDefault();
+    this.#world.showPresent();
     this.#world.chooseEvent(null);
-    this.#world.clock.goLive();
     this.#request("POST", `/v1/events?at=${encodeURIComponent(this.#node.value)}`, {
       name: this.#event.value,
       payload: this.#payload.value,
@@ -126,6 +143,7 @@ export class Controls {
   #partition(submit) {
     submit.preventDefault();
     const nodes = this.#targets().map(({ name }) => name);
+    this.#world.showPresent();
     if (nodes.length > 0) this.#request("POST", "/v1/demo/cut", { nodes, way: this.#direction.value });
   }
 

@@ -42,10 +42,10 @@ export class Events {
   }
 
   update() {
-    const { moment, rumor } = this.#world;
+    const { moment, rumor, drawnRumor } = this.#world;
     const events = [...moment.events.values()].slice(-MAX_LISTED).reverse();
     const rows = events.map((event) => ({ event, reach: this.#reach(event), selected: event.id === rumor?.id }));
-    const rendered = JSON.stringify([rows, this.#world.clock.live]);
+    const rendered = JSON.stringify([rows, drawnRumor?.id, this.#world.clock.live]);
     if (rendered === this.#rendered) return;
     this.#rendered = rendered;
     this.#empty.hidden = rows.length > 0;
@@ -53,7 +53,8 @@ export class Events {
     this.#list.replaceChildren(...rows.map(({ event, reach, selected }) => this.#row(event, reach, selected)));
     const focused = focusedId && this.#list.querySelector(`[data-event="${CSS.escape(focusedId)}"]`);
     if (focused instanceof HTMLElement) focused.focus({ preventScroll: true });
-    this.#caption.replaceChildren(...(rumor ? eventBox(rumor, this.#reach(rumor)) : []));
+    this.#caption.replaceChildren(...(drawnRumor ? eventBox(drawnRumor, this.#reach(drawnRumor)) : []));
+    byId("legend-event").hidden = !drawnRumor;
   }
 
   /** @param {Rumor} event @returns {Reach} */

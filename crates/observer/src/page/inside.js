@@ -34,7 +34,7 @@ export function inside(container, details, world) {
   const parts = /** @type {[string, Element[]][]} */ ([
     [
       `Membership view: ${count(details.view.length, "member")}`,
-      [h("table", {}, h("tbody", {}, ...details.view.toSorted((a, b) => inOrder(a.name, b.name)).map(member)))],
+      [memberTable(details.view)],
     ],
     ["Time until each timer fires", [h("ul", { class: "timers" }, ...details.timers.map(timer))]],
     [
@@ -71,6 +71,15 @@ function health(health) {
   return typeof health === "number" ? `; local health ${health}` : "";
 }
 
+/** @param {Member[]} members */
+function memberTable(members) {
+  const headers = ["Name", "Status", "Incarnation", "Since"].map((label, i) => {
+    return h("th", { scope: "col", class: i < 2 ? null : "number" }, label);
+  });
+  const rows = members.toSorted((a, b) => inOrder(a.name, b.name)).map(member);
+  return h("table", {}, h("thead", {}, h("tr", {}, ...headers)), h("tbody", {}, ...rows));
+}
+
 /** @param {Member} member */
 function member({ name, status, incarnation, since_ms }) {
   return h(
@@ -78,8 +87,8 @@ function member({ name, status, incarnation, since_ms }) {
     {},
     h("th", { scope: "row" }, name),
     h("td", {}, h("span", { class: `says ${status}` }, status)),
-    h("td", { class: "number", title: "incarnation" }, `i${incarnation}`),
-    h("td", { class: "number", title: "time in this status" }, `for ${duration(since_ms)}`),
+    h("td", { class: "number" }, String(incarnation)),
+    h("td", { class: "number" }, `${duration(since_ms)} ago`),
   );
 }
 

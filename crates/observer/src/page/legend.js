@@ -22,7 +22,7 @@ const PACKETS = [
 export function legend() {
   const list = (/** @type {string} */ title, /** @type {string} */ className, /** @type {Entry[]} */ entries) =>
     h("ul", { "aria-label": title, class: className }, ...entries.map(([label, kind, path]) => entry(label, kind, path)));
-  const ring = h("p", {}, "A node's shape shows its most common status among peers; its ring shows each status's share.");
+  const ring = h("p", {}, "Shape: the status that most peers see. Ring: the share of each status.");
   const average = "Numbers: the node's value below its name, its copy of the average inside.";
   return h(
     "details",
@@ -31,6 +31,7 @@ export function legend() {
     list("Nodes", "states", STATES),
     list("Packets", "packets", PACKETS),
     ring,
+    h("p", { id: "legend-event", hidden: true }, "Arrows: which node passed the event to which."),
     h("p", { id: "legend-average", hidden: true }, average),
   );
 }

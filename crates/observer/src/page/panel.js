@@ -58,9 +58,8 @@ export class Panel {
     const rendered = JSON.stringify([node, this.#world.seen(node.name), this.#world.demo]);
     if (rendered !== this.#rendered) {
       this.#rendered = rendered;
-      this.#actions.replaceChildren(
-        ...(this.#world.demo ? actions(node, this.#world, () => (this.#polledAt = performance.now())) : []),
-      );
+      const options = { partitions: true, onAction: () => (this.#polledAt = performance.now()) };
+      this.#actions.replaceChildren(...(this.#world.demo ? actions(node, this.#world, options) : []));
     }
     this.#updateFacts();
   }

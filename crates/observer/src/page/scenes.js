@@ -13,8 +13,6 @@ export class Scenes {
   #section = byId("scenes");
   #list = h("ol");
   #caption = h("div", { class: "scene-caption", "aria-live": "polite" });
-  /** @type {string | null} The scene that the user selected. Without one, the caption follows the demo. */
-  #selected = null;
   #rendered = "";
 
   /** @param {World} world */
@@ -24,12 +22,12 @@ export class Scenes {
   }
 
   update() {
-    const { demo, caption: current, scenes: results } = this.#world;
+    const { demo, caption: current, scenes: results, scene: shownStep } = this.#world;
     this.#section.hidden = !demo;
     if (!demo) return;
     /** @type {(Caption | Scene)[]} */
     const scenes = [...results.values(), ...(current && !results.has(current.step) ? [current] : [])];
-    const shown = scenes.find(({ step }) => step === this.#selected) ?? scenes.find(({ step }) => step === current?.step);
+    const shown = scenes.find(({ step }) => step === shownStep);
     // The buttons are updated in place, so that they keep the keyboard focus.
     scenes.forEach((scene, i) => updateButton(this.#button(i), scene, scene === shown));
     while (this.#list.children.length > scenes.length) this.#list.lastElementChild?.remove();
@@ -39,7 +37,7 @@ export class Scenes {
     set(this.#caption, "data-scene", shown?.step);
     this.#caption.replaceChildren(...(shown ? describe(shown) : instructions()));
     // On a narrow screen the buttons scroll sideways.
-    if (this.#selected === null) this.#list.scrollLeft = this.#list.scrollWidth;
+    if (shownStep === (current?.step ?? null)) this.#list.scrollLeft = this.#list.scrollWidth;
   }
 
   /** Returns the button at this position, and creates it if necessary. @param {number} index */
@@ -54,8 +52,8 @@ export class Scenes {
 
   /** Selects a scene. Selecting it again, or selecting the current scene, follows the demo. @param {string | null} step */
   #toggle(step) {
-    this.#selected = step === this.#selected || step === this.#world.caption?.step ? null : step;
-    this.#world.revision += 1;
+    const { scene, caption } = this.#world;
+    this.#world.chooseScene(step === scene || step === caption?.step ? null : step);
   }
 }
 
@@ -99,7 +97,7 @@ function describe(scene) {
 function instructions() {
   return [
     h("p", { class: "claim" }, "The cluster is now under your control"),
-    h("p", {}, "Select a node to kill, pause or partition it, or use the controls to send an event."),
+    h("p", {}, "Use the controls to kill, pause or partition a node, or to send an event. Select a node to see its details."),
     h("p", { class: "seen" }, "Select a scene above to see its result."),
   ];
 }

@@ -9,6 +9,8 @@ import { Moment } from "./moment.js";
 /** @import {Connection} from "./feed.js" */
 /** @import {Caption, Exchange, Item, Packet, Picture, Rumor, Scene, Traffic} from "./types.js" */
 
+/** @typedef {"status" | "event" | "average"} Layer What the demo's cluster view shows. Each includes the status of the nodes. */
+
 export class World {
   clock = new Clock();
   history = new History();
@@ -36,6 +38,10 @@ export class World {
   caption = null;
   /** @type {Map<string, Scene>} The results of the demo's scenes, by name. */
   scenes = new Map();
+  /** The scene that the user selected, or null to follow the demo. @type {string | null} */
+  #scene = null;
+  /** The layer that replaces the scene's own until another scene is shown. @type {Layer | null} */
+  #layer = null;
   #live = new Moment();
   /** The id of the last journal entry that the latest snapshot is known to include. */
   #snapshotEntry = "";
@@ -80,10 +86,52 @@ export class World {
     return (this.#event && events.get(this.#event)) || [...events.values()].at(-1);
   }
 
+  /** The event that the cluster view draws. */
+  get drawnRumor() {
+    return this.shows("event") ? this.rumor : undefined;
+  }
+
+  /** The name of the scene that is shown, or null if the demo is interactive. */
+  get scene() {
+    return this.#scene ?? this.caption?.step ?? null;
+  }
+
+  /**
+   * Returns whether the cluster view draws a layer. The demo draws one at a time. An agent, which watches one node, draws all.
+   * @param {Layer} layer
+   */
+  shows(layer) {
+    const ofScene = this.scene === "event" || this.scene === "average" ? this.scene : "status";
+    return !this.demo || layer === (this.#layer ?? ofScene);
+  }
+
+  /** @param {Layer} layer */
+  chooseLayer(layer) {
+    this.#layer = layer;
+    this.revision += 1;
+  }
+
+  /** @param {string | null} step The name of a scene, or null to follow the demo. */
+  chooseScene(step) {
+    this.#scene = step;
+    this.#layer = null;
+    // The scene sent the demo's first event.
+    this.#event = step === "event" ? ([...this.#live.events.keys()][0] ?? null) : null;
+    this.revision += 1;
+  }
+
+  /** Shows the present, without an earlier scene or event, so that the effect of the user's next action is visible. */
+  showPresent() {
+    const keepsAverage = this.shows("average");
+    this.clock.goLive();
+    this.chooseScene(null);
+    if (keepsAverage) this.chooseLayer("average");
+  }
+
   /** @param {string | null} id */
   chooseEvent(id) {
     this.#event = id;
-    this.revision += 1;
+    this.chooseLayer("event");
   }
 
   /** @param {string | null} name */
@@ -102,7 +150,7 @@ export class World {
   onPicture(picture) {
     Object.assign(this, { known: true, demo: picture.demo, ring: picture.ring, me: picture.me, roundMs: picture.round_ms });
     this.clock.set(picture.now_ms);
-    this.caption = picture.caption ?? null;
+    this.#setCaption(picture.caption ?? null);
     this.scenes = new Map(picture.scenes?.map((scene) => [scene.step, scene]));
     const { kept } = this.#live;
     this.#live = Moment.of(picture);
@@ -132,15 +180,25 @@ export class World {
       this.#live.apply(item);
       this.history.add(this.#live, item);
     } else if (!isAfter(item.entry, this.#snapshotEntry)) return;
-    else if (item.kind === "caption") this.caption = "step" in item ? /** @type {Caption} */ (untyped) : null;
+    else if (item.kind === "caption") this.#setCaption("step" in item ? /** @type {Caption} */ (untyped) : null);
     else if (item.kind === "scene") this.onScene(/** @type {Scene} */ (untyped));
     else {
+      // An event that is sent from the terminal or through the API appears too.
+      const isNewEvent = item.kind === "event" && !this.#live.events.has(item.id ?? "");
+      if (isNewEvent && this.scene === null) this.#layer ??= "event";
       this.#live.apply(item);
       this.history.add(this.#live, item);
       if (item.member) this.#seen.delete(item.member.name);
       else if (item.kind === "runs") this.#seen.clear();
     }
     this.revision += 1;
+  }
+
+  /** @param {Caption | null} caption */
+  #setCaption(caption) {
+    const previous = this.scene;
+    this.caption = caption;
+    if (this.scene !== previous) this.#layer = null;
   }
 
   /** @param {Scene} scene */

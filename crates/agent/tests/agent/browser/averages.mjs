@@ -34,6 +34,8 @@ test("24 nodes converge on the average load, and again after a node is killed", 
   try {
     const page = await browser.visit(running.page);
     await nodes(page, 24, "alive");
+    assert.deepEqual(await drawn(page), []);
+    await page.click("#layers >> text=Average");
     await agreed(page, 24);
     assert.match(await page.locator("[data-node]").first().getAttribute("aria-label"), /; value \d+, cluster average [\d.]+$/);
     await shot(page, "average-light");
@@ -42,6 +44,7 @@ test("24 nodes converge on the average load, and again after a node is killed", 
       ["average-phone", { viewport: PHONE }],
     ]) {
       const other = await browser.visit(running.page, options);
+      await other.click("#layers >> text=Average");
       await agreed(other, 24);
       await shot(other, name);
       assertNoErrors(other);

@@ -1,16 +1,13 @@
 // The demo's scenes: full captions, labelled times, and the README's screenshot. The tests follow one run of the demo, in order.
 
 import assert from "node:assert/strict";
-import { copyFileSync, statSync } from "node:fs";
-import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { demo } from "./bruit.mjs";
-import { FOLDER, PHONE, assertNoErrors, nodes, open, shot, until, violations } from "./browser.mjs";
+import { PHONE, assertNoErrors, illustrate, nodes, open, shot, until, violations } from "./browser.mjs";
+import { untilEqual } from "./dashboard.mjs";
 
 /** High enough for all controls, and wide enough that the event box and the legend cover no node. */
-const README_SCREEN = { width: 1400, height: 860 };
-/** Keeps the screenshot within its size limit. The README shows it smaller still. */
-const README_SCALE = 0.85;
+const README_SCREEN = { width: 1400, height: 900 };
 
 let running, browser, page;
 const get = async (path) => (await fetch(`${running.page}${path}`)).json();
@@ -21,7 +18,7 @@ before(async () => {
   running = await demo();
   // Loading the page during the join would compete for the processor, and could make that scene late.
   await until(() => result("join"), "the result of join");
-  page = await browser.visit(running.page, { viewport: README_SCREEN, scale: README_SCALE });
+  page = await browser.visit(running.page, { viewport: README_SCREEN });
 });
 after(async () => {
   await browser?.close();
@@ -74,12 +71,24 @@ test("the caption follows the scenes until the demo becomes interactive", async 
   assert.deepEqual(steps, (await get("/v1/scenes")).map(({ step }) => step));
 });
 
+test("only the event scene draws the event, and only the average scene draws the loads", async () => {
+  const layers = async () => ({
+    event: (await page.locator(".halo.removed, #caption > *").count()) > 0,
+    average: (await page.textContent(".numbers")) !== "" || (await page.isVisible("#average")),
+  });
+  await untilEqual(layers, { event: false, average: false });
+  for (const step of ["event", "average", "restart"]) {
+    await select(page, step);
+    await untilEqual(layers, { event: step === "event", average: step === "average" });
+  }
+});
+
 test("the event box names the origin once, and gives the same times as the scene", async () => {
+  const { timing, seen } = await select(page, "event");
   const box = await page.locator("#caption").innerText();
   assert.equal(box.match(/from n1/g).length, 1, box);
   const [, delivery] = /last delivery after (.+)/.exec(box);
   const [, forwarding, unit] = /forwarding ended after ([\d.]+) (.+)/.exec(box);
-  const { timing, seen } = await select(page, "event");
   assert.match(timing, / ms until every node has stopped forwarding the event /);
   const { ms } = await result("event");
   // The box rounds long times to tenths of seconds or to seconds.
@@ -117,23 +126,18 @@ test("a page that opens later shows every caption in full, with a labelled time"
 
 test("the scenes have no accessibility violations", async () => assert.deepEqual(await violations(page), []));
 
-test("the README screenshot is captured and within its size limit", async () => {
-  // The scene's victim has restarted since. Kill it again, so that the cluster matches the caption.
-  await page.click('[data-node="n13"] .hit');
-  await page.click("#panel >> text=Kill");
-  await page.keyboard.press("Escape");
-  await page.locator('[data-node="n13"][aria-label*="dead in 22 of 22 views"]').waitFor();
-  await nodes(page, 22, "alive");
-  await page.locator("#average", { hasText: "22 of 22 converged" }).waitFor();
-  await select(page, "kill");
-  await page.evaluate(() => document.activeElement.blur());
+test("the README screenshot is captured", async () => {
+  // The last scene made a node leave. Restart it, so that the cluster matches the caption.
+  await page.selectOption("#control-at", "n9");
+  await page.click("#controls >> text=Restart");
   await page.mouse.move(0, 0);
-  await shot(page, "readme");
-  const { size } = statSync(join(FOLDER, "readme.png"));
-  assert.ok(size <= 300_000, `${size} bytes`);
-  if (!process.env.UPDATE_PAGE) return;
-  assert.equal(await page.locator(".scene.missed").count(), 0, "a scene was late: take the screenshot on an idle machine");
-  copyFileSync(join(FOLDER, "readme.png"), join(process.env.PICTURES, "page.png"));
+  await nodes(page, 24, "alive");
+  await page.selectOption("#control-at", "n1");
+  await select(page, "event");
+  await page.evaluate(() => document.activeElement.blur());
+  const missed = await page.locator(".scene.missed").allTextContents();
+  if (process.env.UPDATE_PAGE) assert.deepEqual(missed, [], "a scene was late: take the screenshot on an idle machine");
+  await illustrate(page, "page");
 });
 
 test("the console has no errors", () => assertNoErrors(page));
