@@ -19,7 +19,8 @@ export class Legend {
 
   /** @param {Trace} trace @param {View} view @param {Snapshot} snapshot */
   draw({ cycles, topology }, view, { counts, cycle, maxTraffic }) {
-    const states = [...view.states, "crashed"].map((label, state) => [STATE_CLASSES[state], label && `${label}: ${counts[state]}`]);
+    const labels = [...view.states, "crashed"];
+    const states = labels.map((label, state) => [STATE_CLASSES[state], label && `${label}: ${counts[state]}`]);
     const { one_in } = cycles[Math.min(cycle + 1, cycles.length - 1)];
     const { average } = cycles[cycle];
     this.#show([

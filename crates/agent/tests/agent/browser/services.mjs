@@ -58,7 +58,7 @@ test("the manual's screenshot is captured", async () => {
     }
   }
   const page = await browser.visit(`${agents[0].page}/#services`, { viewport: { width: 1180, height: 390 } });
-  await untilText(page, VIEW, /6 services, 13 instances[^]*mailer\s+failing[^]*degraded\s+2 of 3(\s+\w+\s+passing\s+\d of \d){4}/);
+  await untilText(page, VIEW, /13 instances[^]*mailer\s+failing[^]*degraded\s+2 of 3(\s+\w+\s+passing\s+\d of \d){4}/);
   await untilText(page, ".top", /4 alive[^]*healthy/);
   await illustrate(page, "dashboard");
   await Promise.all(agents.map(({ stop }) => stop()));

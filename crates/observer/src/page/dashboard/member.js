@@ -146,7 +146,7 @@ function suspicionReport(suspicion, me) {
   const notes = [
     end ? "" : "The member can still refute the suspicion.",
     hasProbed ? "" : "This agent had not probed the member.",
-    `This agent's local health score was ${own_health} (0 is the best, 7 the worst)${phi === null ? "" : `, and phi ${phi.toFixed(2)}`}.`,
+    `Local health score: ${own_health} (0 is the best, 7 the worst)${phi === null ? "" : `. Phi: ${phi.toFixed(2)}`}.`,
   ];
   return [
     h("p", {}, `Last suspected at ${dateTime(start)} in incarnation ${incarnation}, ${source}.`),
@@ -167,7 +167,8 @@ function stepsOf({ own_probe, accusers, end }, me) {
     return { at: at_ms, text: `${PROBE_STEPS.get(what) ?? what} ${helpers.join(", ")}`.trim() };
   });
   const accusations = accusers.map(({ node, at_ms }, i) => {
-    return { at: at_ms, text: `${node === me ? "This agent" : printable(node)} ${i === 0 ? "raised" : "confirmed"} the suspicion` };
+    const accuser = node === me ? "This agent" : printable(node);
+    return { at: at_ms, text: `${accuser} ${i === 0 ? "raised" : "confirmed"} the suspicion` };
   });
   return [...probe, ...accusations, ...(end ? [{ at: end.at_ms, text: outcome(end) }] : [])].sort((a, b) => a.at - b.at);
 }
