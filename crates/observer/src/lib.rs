@@ -151,9 +151,13 @@ impl Observed {
         self.local_name.is_none()
     }
 
-    /// Starts watching a node, replacing any watched node with the same name.
+    /// Starts watching a node, replacing any watched node with the same name. A restart is recorded in the journal.
     pub fn watch(&self, watched: Watched) {
-        lock(&self.watched).insert(watched.key(), watched);
+        let run_state = watched.run_state;
+        let replaced = lock(&self.watched).insert(watched.key(), watched);
+        if let Some(replaced) = replaced.filter(|replaced| replaced.run_state != run_state) {
+            self.record_run_state(&replaced.name, run_state);
+        }
     }
 
     /// Updates the run state of a watched node, and records the change in the journal.
@@ -167,7 +171,12 @@ impl Observed {
             watched.node = None;
         }
         drop(all);
-        let (node, runs) = (Some(name.to_owned()), Some(run_state.as_str().into()));
+        self.record_run_state(name, run_state);
+    }
+
+    fn record_run_state(&self, name: &str, run_state: RunState) {
+        let node = Some(name.to_owned());
+        let runs = Some(run_state.as_str().into());
         self.journal.add(&Activity { at: node.clone(), node, runs, ..activity::now(ActivityKind::RunState) });
     }
 

@@ -44,24 +44,28 @@ test("an event sent from the page shows its dissemination tree", async () => {
   assert.equal((await labels()).filter((one) => one.includes("origin of the event")).length, 1);
 });
 
-test("a node killed from the page becomes suspect, then dead in all views", async () => {
+test("a node killed from the page becomes dead in all views, and the earlier event is no longer drawn", async () => {
   const victim = (await names())[12];
   await page.click(`[data-node="${victim}"] .hit`);
   await page.click("#panel >> text=Kill");
-  const drawn = page.locator(`[data-node="${victim}"]`);
-  const becomes = (status) =>
-    until(
-      async () => (await drawn.getAttribute("data-status")) === status,
-      () => label(victim),
-    );
-  await becomes("suspect");
-  await becomes("dead");
+  await page.locator(`[data-node="${victim}"][data-status="dead"]`).waitFor();
+  assert.equal(await page.textContent("#caption"), "");
   await until(
     async () => /dead in 23 of 23 views/.test(await label(victim)),
     () => label(victim),
   );
   await page.keyboard.press("Escape");
   await closed();
+});
+
+test("a suspect is drawn as one", async () => {
+  // A real suspicion may end between two frames, so this one is added to the snapshot.
+  const picture = await (await fetch(`${running.page}/v1/picture`)).json();
+  for (const view of Object.values(picture.views)) view.n2 = { ...view.n2, status: "suspect", by: ["n1"] };
+  const prepare = (page) => page.route("**/v1/picture", (route) => route.fulfill({ json: { ...picture, entry: "0.0" } }));
+  const other = await browser.visit(running.page, { prepare });
+  await other.locator('[data-node="n2"][data-status="suspect"]').waitFor();
+  await other.context().close();
 });
 
 test("the tree is also shown in the dark theme and on a phone", async () => {
@@ -73,6 +77,7 @@ test("the tree is also shown in the dark theme and on a phone", async () => {
     [phone, "cluster-phone"],
   ]) {
     await nodes(other, 24);
+    await other.click("#layers >> text=Event");
     await until(async () => /24 of 24/.test(await other.locator("#caption").textContent()), "the tree");
     await shot(other, name);
     assertNoErrors(other);
@@ -86,7 +91,7 @@ test("the node panel shows the view, timers and packets", async () => {
   const [name] = await names();
   await page.click(`[data-node="${name}"] .hit`);
   const part = (id) => page.locator(`#panel [data-part="${id}"]`);
-  await until(async () => (await part("view").locator("tr").count()) === 24, "24 members");
+  await until(async () => (await part("view").locator("tbody tr").count()) === 24, "24 members");
   await until(async () => (await part("timers").locator("li").count()) > 0, "a timer");
   await until(async () => (await part("packets").locator("li").count()) > 0, "a packet");
   assert.match(await part("packets").locator("li code").first().textContent(), /\w/);
@@ -178,6 +183,30 @@ test("suspicions are shown as a table, and the charts share one axis", async () 
   );
   assert.equal(new Set(axes).size, 1, axes.join(" | "));
   await shot(page, "charts");
+});
+
+test("a node is paused and resumed with the controls, which need no selection or scrolling", async () => {
+  await page.click("nav >> text=Cluster");
+  await page.locator("#view-cluster").waitFor();
+  const control = (name) => page.locator("#controls").getByRole("button", { name });
+  for (const name of ["Kill", "Pause"]) {
+    const { y, height } = await control(name).boundingBox();
+    assert.ok(y + height < page.viewportSize().height, `${name} is below the screen`);
+  }
+  assert.doesNotMatch(await page.innerText("#controls"), /tc qdisc/);
+  await page.selectOption("#control-at", "n3");
+  await control("Pause").press("Enter");
+  await page.locator('[data-node="n3"].paused').waitFor();
+  await control("Resume").waitFor();
+  await page.keyboard.press("Enter");
+  await page.locator('[data-node="n3"].runs').waitFor();
+});
+
+test("a restarted node is shown as running, and can be killed again", async () => {
+  await page.selectOption("#control-at", "n13");
+  await page.click("#controls >> text=Restart");
+  await page.locator('[data-node="n13"].runs.alive').waitFor();
+  await page.locator("#controls").getByRole("button", { name: "Kill" }).waitFor();
 });
 
 test("the console has no errors", () => assertNoErrors(page));
