@@ -52,8 +52,8 @@ export async function open({ fullFrameRate = false } = {}) {
     args: ARGS,
   });
   /** Opens a page in a new browser context. Its `faults` property collects console errors and uncaught exceptions. */
-  async function visit(address, { viewport = SCREEN, colorScheme = "light", prepare = async () => {} } = {}) {
-    const deviceScaleFactor = viewport === PHONE ? 2 : 1;
+  async function visit(address, { viewport = SCREEN, colorScheme = "light", scale = 1, prepare = async () => {} } = {}) {
+    const deviceScaleFactor = viewport === PHONE ? 2 : scale;
     // The certificates of the tests are self-signed.
     const context = await browser.newContext({ viewport, colorScheme, deviceScaleFactor, ignoreHTTPSErrors: true });
     context.setDefaultTimeout(TIMEOUT_MS);

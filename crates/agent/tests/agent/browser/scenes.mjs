@@ -8,6 +8,8 @@ import { untilEqual } from "./dashboard.mjs";
 
 /** High enough for all controls, and wide enough that the event box and the legend cover no node. */
 const README_SCREEN = { width: 1400, height: 900 };
+/** Keeps the screenshot within its size limit. The README shows it smaller still. */
+const README_SCALE = 0.85;
 
 let running, browser, page;
 const get = async (path) => (await fetch(`${running.page}${path}`)).json();
@@ -18,7 +20,7 @@ before(async () => {
   running = await demo();
   // Loading the page during the join would compete for the processor, and could make that scene late.
   await until(() => result("join"), "the result of join");
-  page = await browser.visit(running.page, { viewport: README_SCREEN });
+  page = await browser.visit(running.page, { viewport: README_SCREEN, scale: README_SCALE });
 });
 after(async () => {
   await browser?.close();
