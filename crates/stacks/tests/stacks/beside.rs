@@ -1,12 +1,11 @@
 //! Tests of `Beside`: Core and a custom protocol in one node, sharing a peer table.
 
-use bruit_proto::harness::{Harness, Links};
-use bruit_proto::laws::{ConformanceTest, corrupted};
-use bruit_proto::{Change, Context, Duration, Malformed, Origin, PeerId, Protocol, Reader, Record, Rng, Tags, Wire};
+use crate::cluster::{Cluster, Conformance, Process, SECOND, id};
+use bruit_proto::laws::round_trips;
+use bruit_proto::{Change, Context, Malformed, Origin, PeerId, Protocol, Reader, Wire};
 use bruit_stacks::beside::{Beside, Event, Message};
 use bruit_stacks::events::Filter;
-use bruit_stacks::{Core, CoreConfig, Never, swim};
-use std::sync::Arc;
+use bruit_stacks::{Never, swim};
 
 /// A protocol that greets each member that comes up, and emits the sender of each greeting.
 #[derive(Default)]
@@ -32,7 +31,7 @@ impl Protocol for Greet {
     type Event = PeerId;
 
     fn on_start(&mut self, cx: &mut Context<'_, Self>) {
-        cx.set((), Duration::from_secs(1));
+        cx.set((), SECOND);
     }
     fn on_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, _: Hello) {
         if let Some(peer) = from.peer {
@@ -40,7 +39,7 @@ impl Protocol for Greet {
         }
     }
     fn on_timer(&mut self, cx: &mut Context<'_, Self>, (): ()) {
-        cx.set((), Duration::from_secs(1));
+        cx.set((), SECOND);
     }
     fn on_peer(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, change: Change) {
         self.up += u32::from(change == Change::Up);
@@ -50,37 +49,22 @@ impl Protocol for Greet {
     }
 }
 
-fn record(site: u32, session: u64) -> Arc<Record> {
-    let at = format!("10.0.0.{site}:7946").parse().unwrap();
-    Arc::new(Record::new(&format!("n{site}"), session, vec![at], Tags::default()).unwrap())
-}
-
-fn stack(site: u32) -> Beside<Greet> {
-    let seed = u64::from(site);
-    Beside::new(seed, Core::new(seed, CoreConfig::default(), record(site, seed)), Greet::default())
+fn stack(process: Process) -> Beside<Greet> {
+    Beside::new(process.seed, process.core(), Greet::default())
 }
 
 #[test]
 fn custom_protocol_receives_peer_changes_and_exchanges_messages() {
-    let ids: Vec<PeerId> = (1..=4).map(|i| record(i, 1).id()).collect();
-    let mut site = 0;
-    let mut net = Harness::with_ids(ids.clone(), 1, Links::default(), |_| {
-        site += 1;
-        stack(site)
-    });
-    for i in 2..=4 {
-        net.turn(i, |stack, cx| stack.in_core(cx, |core, cx| core.join(cx, &[PeerId::contact(1)])));
-    }
-    net.run(Duration::from_secs(3));
+    let mut net = Cluster::joined(4, 3 * SECOND, stack);
     net.turn(2, |stack, cx| stack.in_core(cx, |core, cx| core.event(cx, "x", b"", Filter::all()))).unwrap();
-    net.run(Duration::from_secs(3));
+    net.run(3 * SECOND);
     for i in 1..=4 {
         assert_eq!(net.site(i).own().up, 3, "node {i}");
         let events = net.events(i);
         let mut greeted: Vec<PeerId> =
             events.iter().filter_map(|e| if let Event::Own(by) = e { Some(*by) } else { None }).collect();
         greeted.sort_unstable();
-        let mut others: Vec<PeerId> = ids.iter().copied().filter(|id| *id != ids[i as usize - 1]).collect();
+        let mut others: Vec<PeerId> = (1..=4).filter(|other| *other != i).map(id).collect();
         others.sort_unstable();
         assert_eq!(greeted, others, "node {i}");
         assert!(events.iter().any(|e| matches!(e, Event::Core(bruit_stacks::Event::Delivered(_)))), "node {i}");
@@ -89,12 +73,7 @@ fn custom_protocol_receives_peer_changes_and_exchanges_messages() {
 
 #[test]
 fn messages_are_decoded_by_tag() {
-    for message in samples() {
-        let mut out = Vec::new();
-        message.encode(&mut out);
-        assert_eq!(out.len(), message.size());
-        assert_eq!(Message::decode(&mut Reader::new(&out)), Ok(message));
-    }
+    round_trips(&samples());
     assert!(Message::<Hello, Never>::decode(&mut Reader::new(&[])).is_err());
     assert!(Message::<Hello, Never>::decode(&mut Reader::new(&[127])).is_err());
 }
@@ -106,20 +85,5 @@ fn samples() -> Vec<Message<Hello, Never>> {
 
 #[test]
 fn passes_conformance_tests() {
-    let samples = samples();
-    let subject = ConformanceTest {
-        ids: (1..=5).map(|i| record(i, 1).id()).collect(),
-        make: &stack,
-        greet: &|site, stack: &mut Beside<Greet>, cx| {
-            if site > 1 {
-                stack.in_core(cx, |core, cx| core.join(cx, &[PeerId::contact(1)]));
-            }
-        },
-        arbitrary: &|rng: &mut Rng| corrupted(&samples, rng),
-        timers: 18,
-        holds: &|stack| stack.core().swim().members().count() + stack.core().events().store().len(),
-        most: 5_000,
-    };
-    subject.check();
-    subject.check_composition();
+    Conformance::new(18, 5_000).check(stack, &samples());
 }

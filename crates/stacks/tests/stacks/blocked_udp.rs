@@ -1,7 +1,9 @@
 //! A node whose UDP is blocked catches up over TCP, and its peers name it.
 #![cfg(feature = "state")]
 
-use crate::service_world::{hosts, lists, lossy, secs, services, settled, start, web};
+use crate::cluster::SECOND;
+use crate::cluster::world::lossy_udp;
+use crate::service_world::{hosts, lists, services, settled, start, web};
 use bruit_proto::{Change, Peers, plant};
 use bruit_sim::{Direction, World, id};
 use bruit_stacks::events::Filter;
@@ -25,7 +27,7 @@ fn drains_get_through(world: &mut World<Full>) -> bool {
         world.command(i, |full, cx| full.register_service(cx, &web().with_status(Status::Draining))).unwrap();
     }
     let n = world.len();
-    world.run_until(secs(4), |world| (0..n).all(|i| (0..n).all(|of| lists(world, i, of) != drained.contains(&of)))).is_some()
+    world.run_until(4 * SECOND, |world| (0..n).all(|i| (0..n).all(|of| lists(world, i, of) != drained.contains(&of)))).is_some()
 }
 
 #[test]
@@ -52,9 +54,9 @@ fn node_that_starts_behind_the_firewall_exchanges_a_large_state() {
             world.block_udp(joiner, direction);
             start(&mut world, joiner);
             let is_complete = |world: &World<Full>, i| world.protocol(i).catalog().is_ok_and(|catalog| catalog.len() == 7 * 64);
-            let elapsed = world.run_until(secs(5), |world| (0..7).all(|i| is_complete(world, i)));
+            let elapsed = world.run_until(5 * SECOND, |world| (0..7).all(|i| is_complete(world, i)));
             assert!(elapsed.is_some(), "seed {seed}, {direction:?}");
-            world.run(secs(20));
+            world.run(20 * SECOND);
             assert!((0..7).all(|i| world.streams(i) <= 6), "sessions end");
         }
     }
@@ -68,13 +70,13 @@ fn blocked_node_follows_joins_leaves_and_crashes() {
             let joiner = world.add();
             start(&mut world, joiner);
             world.command(1, |full, cx| full.leave(cx));
-            world.run(secs(1));
+            world.run(SECOND);
             world.kill(1);
-            world.run(secs(4));
+            world.run(4 * SECOND);
             assert!(lists(&world, BLOCKED, joiner) && !lists(&world, BLOCKED, 1), "seed {seed}, {direction:?}");
             world.kill(2);
             let is_current = |world: &mut World<Full>| lists(world, BLOCKED, 0) && !lists(world, BLOCKED, 2);
-            assert!(world.run_until(secs(12), is_current).is_some(), "seed {seed}, {direction:?}");
+            assert!(world.run_until(12 * SECOND, is_current).is_some(), "seed {seed}, {direction:?}");
         }
     }
 }
@@ -84,14 +86,14 @@ fn suspicions_are_refuted_across_the_firewall() {
     for seed in 0..8 {
         for (direction, paused) in DIRECTIONS.into_iter().flat_map(|direction| [(direction, BLOCKED), (direction, 1)]) {
             let mut world = blocked(5, seed, direction);
-            world.run(secs(10));
+            world.run(10 * SECOND);
             world.take_events();
-            world.pause(paused, secs(1));
-            world.run(secs(15));
+            world.pause(paused, SECOND);
+            world.run(15 * SECOND);
             let is_death = |event: &FullEvent| matches!(event, FullEvent::Core(Event::Member { change: Change::Down, .. }));
             assert!(!world.take_events().iter().any(|emitted| is_death(&emitted.event)), "seed {seed}, {direction:?}, {paused}");
-            world.pause(paused, secs(20));
-            world.run(secs(35));
+            world.pause(paused, 20 * SECOND);
+            world.run(35 * SECOND);
             assert!((0..5).all(|i| world.protocol(i).swim().len() == 4), "seed {seed}, {direction:?}, {paused}");
         }
     }
@@ -101,12 +103,12 @@ fn suspicions_are_refuted_across_the_firewall() {
 fn events_and_the_history_cross_the_firewall() {
     for direction in DIRECTIONS {
         let mut world = blocked(5, 1, direction);
-        world.run(secs(20));
+        world.run(20 * SECOND);
         for i in [1, BLOCKED] {
             world.command(i, |full, cx| full.event(cx, "deploy", b"", Filter::default())).unwrap();
             world.command(i, |full, cx| full.append(cx, Operation::Join, "other", "operator")).unwrap();
         }
-        world.run(secs(4));
+        world.run(4 * SECOND);
         let is_delivery = |event: &FullEvent| matches!(event, FullEvent::Core(Event::Delivered(_)));
         assert_eq!(world.take_events().iter().filter(|emitted| is_delivery(&emitted.event)).count(), 2 * 5, "{direction:?}");
         assert!(
@@ -122,7 +124,7 @@ fn member_without_endpoint_state_gets_no_state_stream() {
     let mut world = settled(hosts(4, 1, |i| (i != BLOCKED).then(|| services(1))));
     world.block_udp(BLOCKED, Direction::Both);
     let before = world.node(BLOCKED).counters().rejected().to_vec();
-    world.run(secs(20));
+    world.run(20 * SECOND);
     assert_eq!(world.node(BLOCKED).counters().rejected(), before);
 }
 
@@ -130,13 +132,13 @@ fn member_without_endpoint_state_gets_no_state_stream() {
 fn healthy_members_name_the_blocked_one_until_it_answers() {
     for (n, direction) in [5, 16].into_iter().zip(DIRECTIONS) {
         let mut world = blocked(n, 1, direction);
-        world.run(secs(20 + u64::from(n)));
+        world.run((20 + n) * SECOND);
         for i in (0..n).filter(|i| *i != BLOCKED) {
             assert_eq!(world.protocol(i).swim().tcp_only_members(), [id(BLOCKED)]);
             assert_eq!(world.protocol(i).swim().unreachable(), None);
         }
         world.heal();
-        world.run(secs(2));
+        world.run(2 * SECOND);
         assert!((0..n).all(|i| world.protocol(i).swim().tcp_only_members().is_empty()));
     }
 }
@@ -145,10 +147,10 @@ fn healthy_members_name_the_blocked_one_until_it_answers() {
 fn packet_loss_names_no_member_and_costs_little() {
     for n in [2, 5, 12] {
         let mut world = settled(hosts(n, 1, |_| Some(services(1))));
-        world.set_links(lossy(30));
+        world.set_links(lossy_udp(30));
         let before = world.total_traffic();
         let names_one = |world: &mut World<Full>| (0..n).any(|i| !world.protocol(i).swim().tcp_only_members().is_empty());
-        assert_eq!(world.run_until(secs(600), names_one), None);
+        assert_eq!(world.run_until(600 * SECOND, names_one), None);
         let dials = (world.total_traffic() - before).dials;
         assert!(dials < u64::from(n) * 600, "{dials} connections");
     }

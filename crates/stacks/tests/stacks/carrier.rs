@@ -1,13 +1,12 @@
 //! Tests of event dissemination by rumor mongering, direct mail and a spanning tree.
 
+use crate::cluster::{Cluster, Conformance, Process, SECOND, delivered_names, id, lossy};
 use bruit_kit::Invalid;
-use bruit_proto::harness::{Harness, Links};
-use bruit_proto::laws::{ConformanceTest, corrupted};
-use bruit_proto::{Duration, PeerId, Reader, Record, Rng, Tags, Wire};
+use bruit_proto::{Duration, Reader, Wire};
 use bruit_stacks::events::{CarriedEvent, Filter, Infection, InfectionState, Stamp, UserEvent, Wait};
 use bruit_stacks::multicast::tree::Key;
 use bruit_stacks::multicast::{mail, tree};
-use bruit_stacks::{Core, CoreConfig, Event, Message, Never, Spread, beside, carrier, rumor};
+use bruit_stacks::{Core, Event, Message, Never, Spread, beside, carrier, rumor};
 use std::sync::Arc;
 
 const N: u32 = 24;
@@ -17,47 +16,21 @@ fn protocols() -> [Spread; 3] {
     [Spread::rumor(EVERY), Spread::mail(EVERY), Spread::tree(EVERY)]
 }
 
-fn record(site: u32, session: u64) -> Arc<Record> {
-    let at = format!("10.0.0.{site}:7946").parse().unwrap();
-    Arc::new(Record::new(&format!("n{site}"), session, vec![at], Tags::default()).unwrap())
-}
-
-fn core(site: u32, spread: Spread) -> Core {
-    let config = CoreConfig { spread, ..CoreConfig::default() };
-    Core::new(site.into(), config, record(site, site.into()))
+fn core(mut process: Process, spread: Spread) -> Core {
+    process.config.spread = spread;
+    process.core()
 }
 
 /// Returns a converged cluster of `N` nodes. `spread` selects each node's protocol, and `loss` is the packet loss in percent.
-fn joined(loss: u32, spread: impl Fn(u32) -> Spread) -> Harness<Core> {
-    let ids = (1..=N).map(|i| record(i, 1).id()).collect();
-    let links = Links { loss_ppm: loss * 10_000, ..Links::default() };
-    let mut site = 0;
-    let mut net = Harness::with_ids(ids, 1, links, |_| {
-        site += 1;
-        core(site, spread(site))
-    });
-    (2..=N).for_each(|i| join(&mut net, i));
-    let known = |core: &Core| core.swim().members().filter(|member| member.is_live()).count() == N as usize;
-    net.run_until(Duration::from_secs(10), |net| (1..=N).all(|i| known(net.site(i)))).expect("all nodes join");
-    net.run(Duration::from_secs(2));
-    (1..=N).for_each(|i| drop(net.events(i)));
-    net
-}
-
-fn join(net: &mut Harness<Core>, i: u32) {
-    net.turn(i, |core, cx| core.join(cx, &[PeerId::contact(1)]));
-}
-
-fn broadcast(net: &mut Harness<Core>, i: u32, name: &str) {
-    net.turn(i, |core, cx| core.event(cx, name, b"", Filter::all())).unwrap();
-}
-
-fn delivered(events: &[Event]) -> Vec<&str> {
-    events.iter().filter_map(|event| if let Event::Delivered(x) = event { Some(&*x.name) } else { None }).collect()
+fn joined(loss: u32, spread: impl Fn(u32) -> Spread) -> Cluster<Core> {
+    Cluster::converged(N, lossy(loss), |process| {
+        let spread = spread(process.index);
+        core(process, spread)
+    })
 }
 
 /// Returns the dissemination state of the newest event at node `i`.
-fn newest(net: &Harness<Core>, i: u32) -> Infection {
+fn newest(net: &Cluster<Core>, i: u32) -> Infection {
     let core = net.site(i);
     core.events().infections(net.now(), core.swim().members().count() as u32).next_back().expect("the node holds an event")
 }
@@ -66,12 +39,12 @@ fn newest(net: &Harness<Core>, i: u32) -> Infection {
 fn event_is_delivered_once_and_dissemination_stops() {
     for (spread, loss) in protocols().into_iter().flat_map(|spread| [(spread.clone(), 0), (spread, 10)]) {
         let mut net = joined(loss, |_| spread.clone());
-        broadcast(&mut net, 7, "deploy");
+        net.broadcast(7, "deploy");
         assert!(matches!(newest(&net, 7).standing, InfectionState::Infective { left: None }), "{spread:?}");
-        net.run(Duration::from_secs(8));
+        net.run(8 * SECOND);
         for i in 1..=N {
             let events = net.events(i);
-            assert_eq!(delivered(&events), ["deploy"], "node {i}, {loss} %, {spread:?}");
+            assert_eq!(delivered_names(&events), ["deploy"], "node {i}, {loss} %, {spread:?}");
             let quiet = events.iter().filter(|event| matches!(event, Event::Quiet(_))).count();
             assert_eq!((quiet, newest(&net, i).standing), (1, InfectionState::Removed), "node {i}, {loss} %, {spread:?}");
         }
@@ -84,8 +57,8 @@ fn forwarder_and_hop_count_are_recorded() {
     for (spread, hops) in protocols().into_iter().zip([2..=12, 1..=1, 2..=4]) {
         let mut net = joined(0, |_| spread.clone());
         let before: u64 = (1..=N).map(|i| net.site(i).carrier().unwrap().sent()).sum();
-        broadcast(&mut net, 7, "deploy");
-        net.run(Duration::from_secs(8));
+        net.broadcast(7, "deploy");
+        net.run(8 * SECOND);
         let others = || (1..=N).filter(|i| *i != 7);
         let max_hops = others().map(|i| newest(&net, i).hop).max().unwrap();
         assert!(hops.contains(&max_hops), "{max_hops} hops, {spread:?}");
@@ -94,7 +67,7 @@ fn forwarder_and_hop_count_are_recorded() {
         let min_copies = if matches!(spread, Spread::Rumor(_)) { N / 2 } else { N - 1 };
         assert!(sent >= min_copies.into(), "the carrier sent {sent} copies, {spread:?}");
         if matches!(spread, Spread::Mail(_)) {
-            assert!(others().all(|i| newest(&net, i).via == Some(record(7, 1).id())));
+            assert!(others().all(|i| newest(&net, i).via == Some(id(7))));
         }
     }
 }
@@ -106,10 +79,10 @@ fn events_cross_between_different_protocols() {
         i => protocols()[i as usize - 1].clone(),
     });
     for i in 1..=4 {
-        broadcast(&mut net, i, "deploy");
+        net.broadcast(i, "deploy");
     }
-    net.run(Duration::from_secs(8));
-    (1..=N).for_each(|i| assert_eq!(delivered(&net.events(i)).len(), 4, "node {i}"));
+    net.run(8 * SECOND);
+    (1..=N).for_each(|i| assert_eq!(net.delivered(i).len(), 4, "node {i}"));
     let mail = net.site(2).carrier().expect("node 2 has a carrier");
     assert_eq!((mail.protocol_name(), mail.sent()), ("mail", u64::from(N) - 1), "every member acknowledged the first copy");
 }
@@ -118,9 +91,9 @@ fn events_cross_between_different_protocols() {
 fn dissemination_stops_when_no_peer_runs_the_same_protocol() {
     for spread in protocols() {
         let mut net = joined(0, |i| if i == 1 { spread.clone() } else { Spread::Backlog });
-        broadcast(&mut net, 1, "deploy");
-        net.run(Duration::from_secs(8));
-        (1..=N).for_each(|i| assert_eq!(delivered(&net.events(i)), ["deploy"], "node {i}, {spread:?}"));
+        net.broadcast(1, "deploy");
+        net.run(8 * SECOND);
+        (1..=N).for_each(|i| assert_eq!(net.delivered(i), ["deploy"], "node {i}, {spread:?}"));
         assert_eq!(newest(&net, 1).standing, InfectionState::Removed, "{spread:?}");
     }
 }
@@ -130,13 +103,13 @@ fn joining_node_does_not_deliver_earlier_events() {
     for spread in protocols() {
         let mut net = joined(0, |_| spread.clone());
         net.kill(9);
-        net.run(Duration::from_secs(20));
-        broadcast(&mut net, 7, "old");
-        net.run(Duration::from_secs(1));
-        net.restart(9, core(9, spread.clone()));
-        join(&mut net, 9);
-        net.run(Duration::from_secs(5));
-        assert_eq!(delivered(&net.events(9)), [""; 0], "{spread:?}");
+        net.run(20 * SECOND);
+        net.broadcast(7, "old");
+        net.run(SECOND);
+        net.restart(9, core(Process::at(9), spread.clone()));
+        net.join(9, &[1]);
+        net.run(5 * SECOND);
+        assert_eq!(net.delivered(9), [""; 0], "{spread:?}");
     }
 }
 
@@ -147,7 +120,7 @@ fn settings_are_checked() {
 }
 
 fn samples() -> Vec<Message> {
-    let id = bruit_stacks::events::EventId { origin: record(2, 1).id(), serial: 9 };
+    let id = bruit_stacks::events::EventId { origin: id(2), serial: 9 };
     let stamp = Stamp { ltime: 3, id };
     let event = UserEvent { stamp, filter: Filter::all(), wait: Wait::No, name: "e".into(), payload: [1][..].into() };
     let parcel = CarriedEvent { event: Arc::new(event), age: Duration::from_millis(7) };
@@ -175,21 +148,6 @@ fn messages_are_decoded_by_tag() {
 #[test]
 fn passes_conformance_tests() {
     for spread in protocols() {
-        let samples = samples();
-        let subject = ConformanceTest {
-            ids: (1..=5).map(|i| record(i, 1).id()).collect(),
-            make: &|site| core(site, spread.clone()),
-            greet: &|site, core: &mut Core, cx| {
-                if site > 1 {
-                    core.join(cx, &[PeerId::contact(1)]);
-                }
-            },
-            arbitrary: &|rng: &mut Rng| corrupted(&samples, rng),
-            timers: 21,
-            holds: &|core| core.swim().members().count() + core.events().store().len(),
-            most: 5_000,
-        };
-        subject.check();
-        subject.check_composition();
+        Conformance::new(21, 5_000).check(|process| core(process, spread.clone()), &samples());
     }
 }

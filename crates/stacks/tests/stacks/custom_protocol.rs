@@ -1,13 +1,10 @@
 //! Tests of a custom protocol that runs next to the full stack.
 
+use crate::cluster::{Cluster, Conformance, Process, SECOND, id};
 use bruit_proto::guest::Guest;
-use bruit_proto::harness::{Harness, Links};
-use bruit_proto::laws::{ConformanceTest, corrupted};
-use bruit_proto::{Change, Context, Duration, Malformed, Origin, PeerId, Protocol, Reader, Record, Restored, Rng, Tags, Wire};
+use bruit_proto::{Change, Context, Malformed, Origin, PeerId, Protocol, Reader, Wire};
 use bruit_stacks::beside::Message;
-use bruit_stacks::{CoreConfig, Full, history, swim};
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use bruit_stacks::{Full, history, swim};
 use std::sync::mpsc::{Sender, channel};
 
 /// A protocol that converges on the oldest version in the cluster, by sending its own to each peer that comes up. It persists
@@ -43,8 +40,8 @@ impl Protocol for Oldest {
     type Event = u8;
 
     fn on_start(&mut self, cx: &mut Context<'_, Self>) {
-        cx.set(Timer::Never, Duration::from_secs(1));
-        cx.set(Timer::Second, Duration::from_secs(1));
+        cx.set(Timer::Never, SECOND);
+        cx.set(Timer::Second, SECOND);
         cx.cancel(Timer::Never);
     }
     fn on_message(&mut self, cx: &mut Context<'_, Self>, _: Origin, Version(version): Version) {
@@ -57,7 +54,7 @@ impl Protocol for Oldest {
     fn on_timer(&mut self, cx: &mut Context<'_, Self>, timer: Timer) {
         assert_eq!(timer, Timer::Second, "the other timer was cancelled");
         self.seconds += 1;
-        cx.set(Timer::Second, Duration::from_secs(1));
+        cx.set(Timer::Second, SECOND);
     }
     fn on_peer(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, change: Change) {
         self.peers.push((peer, change));
@@ -73,37 +70,24 @@ impl Protocol for Oldest {
 
 const N: u32 = 5;
 
-fn record(site: u32) -> Arc<Record> {
-    let at = format!("10.0.0.{site}:7946").parse().unwrap();
-    Arc::new(Record::new(&format!("n{site}"), site.into(), vec![at], Tags::default()).unwrap())
-}
-
-fn node(site: u32, guest: Option<Guest>) -> Full {
-    let restored = Restored::new(BTreeMap::new());
-    let full = Full::full(site.into(), CoreConfig::default(), history::Config::default(), record(site), &restored);
+fn plain_node(process: &Process) -> Full {
     #[cfg(feature = "state")]
-    let full = full.with_state(Arc::default(), &restored);
-    match guest {
-        Some(guest) => full.with_guest(guest),
-        None => full,
-    }
+    return process.stateful();
+    #[cfg(not(feature = "state"))]
+    process.full()
 }
 
-fn oldest(site: u32, listener: impl FnMut(u8) + Send + 'static) -> Guest {
-    Guest::new("oldest", Oldest { version: 10 + site as u8, seconds: 0, peers: Vec::new(), stored: 0 }, listener)
+fn node(process: &Process, listener: impl FnMut(u8) + Send + 'static) -> Full {
+    let oldest = Oldest { version: 10 + process.index as u8, seconds: 0, peers: Vec::new(), stored: 0 };
+    plain_node(process).with_guest(Guest::new("oldest", oldest, listener))
 }
 
 /// Returns a cluster in which all nodes except the first run the custom protocol.
-fn cluster(sender: &Sender<u8>) -> Harness<Full> {
-    let mut site = 0;
-    let mut net = Harness::with_ids((1..=N).map(|i| record(i).id()).collect(), 1, Links::default(), |_| {
-        site += 1;
+fn cluster(sender: &Sender<u8>) -> Cluster<Full> {
+    Cluster::joined(N, 20 * SECOND, |process| {
         let sender = sender.clone();
-        node(site, (site > 1).then(|| oldest(site, move |version| _ = sender.send(version))))
-    });
-    (2..=N).for_each(|i| net.turn(i, |full, cx| full.join(cx, &[PeerId::contact(1)])));
-    net.run(Duration::from_secs(20));
-    net
+        if process.index == 1 { plain_node(&process) } else { node(&process, move |version| _ = sender.send(version)) }
+    })
 }
 
 #[test]
@@ -125,18 +109,18 @@ fn custom_protocol_has_messages_timers_storage_and_events() {
 #[test]
 fn custom_protocol_sees_only_peers_that_run_it() {
     let mut net = cluster(&channel().0);
-    let without = record(1).id();
-    let changes = |net: &Harness<Full>, i: u32| net.site(i).guest::<Oldest>().expect("the node runs the protocol").peers.clone();
+    let without = id(1);
+    let changes = |net: &Cluster<Full>, i: u32| net.site(i).guest::<Oldest>().expect("the node runs the protocol").peers.clone();
     for i in 2..=N {
         let up: Vec<PeerId> = changes(&net, i).into_iter().filter(|x| x.1 == Change::Up).map(|x| x.0).collect();
         assert!(up.len() == N as usize - 2 && !up.contains(&without), "node {i}: {up:?}");
     }
     // Node 5 restarts with an older version that lacks the protocol.
     net.kill(5);
-    net.restart(5, node(5, None));
-    net.turn(5, |full, cx| full.join(cx, &[PeerId::contact(1)]));
-    net.run(Duration::from_secs(30));
-    let gone = record(5).id();
+    net.restart(5, plain_node(&Process::at(5)));
+    net.join(5, &[1]);
+    net.run(30 * SECOND);
+    let gone = id(5);
     assert!(net.site(2).swim().member(gone).is_some_and(swim::Member::is_live));
     assert_eq!(changes(&net, 2).into_iter().rfind(|x| x.0 == gone).map(|x| x.1), Some(Change::Left));
 }
@@ -149,19 +133,5 @@ fn passes_conformance_tests() {
     let custom = Message::decode(&mut Reader::new(&bytes)).expect("the tag is in the range for custom protocols");
     assert!(matches!(custom, Message::Guest(_)) && custom.size() == 2);
     let samples: Vec<<Full as Protocol>::Message> = vec![Message::Swim(ping), custom, Message::Own(history::Message::Digest(7))];
-    let subject = ConformanceTest {
-        ids: (1..=N).map(|i| record(i).id()).collect(),
-        make: &|site| node(site, Some(oldest(site, |_| {}))),
-        greet: &|site, full: &mut Full, cx| {
-            if site > 1 {
-                full.join(cx, &[PeerId::contact(1)]);
-            }
-        },
-        arbitrary: &|rng: &mut Rng| corrupted(&samples, rng),
-        timers: 24,
-        holds: &|full| full.swim().members().count() + full.events().store().len(),
-        most: 6_000,
-    };
-    subject.check();
-    subject.check_composition();
+    Conformance::new(24, 6_000).check(|process| node(&process, drop), &samples);
 }

@@ -1,36 +1,16 @@
 //! Events under load, on complete nodes with real encodings, frame limits and disks.
 
-use crate::encryption;
-use bruit_node::{Node, Settings};
-use bruit_proto::{Duration, NoPeers, Record, Tags};
-use bruit_sim::{Links, ProcessStart, World, id, name};
+use crate::cluster::world::{self, Hosts, lossy_udp};
+use crate::cluster::{MS, Process, SECOND};
+use bruit_proto::Duration;
+use bruit_sim::{Links, World};
 use bruit_stacks::events::{Counters, Filter, MaxRate, Refused, UserEvent};
 use bruit_stacks::{Core, CoreConfig, Event, Spread};
 use std::cell::Cell;
 use std::rc::Rc;
-use std::sync::Arc;
-
-const MS: Duration = Duration::from_millis(1);
-const SECOND: Duration = Duration::from_secs(1);
 
 fn rate(per_second: u32) -> MaxRate {
     MaxRate::new(per_second).expect("the rate is valid")
-}
-
-/// Returns an unencrypted node without a disk.
-fn node(start: &ProcessStart<'_>, rate: MaxRate) -> Node<Core> {
-    let core = core(start, CoreConfig::default()).with_max_event_rate(rate);
-    Node::new(Settings::new(id(start.node), start.seed), core, Box::new(NoPeers))
-}
-
-fn persistent_node(start: &ProcessStart<'_>, rate: MaxRate) -> Node<Core> {
-    let core = core(start, CoreConfig::default()).with_persistence(&start.disk.restored()).with_max_event_rate(rate);
-    Node::new(Settings::new(id(start.node), start.seed), core, Box::new(NoPeers))
-}
-
-fn core(start: &ProcessStart<'_>, config: CoreConfig) -> Core {
-    let record = Record::new(&name(start.node), start.seed, vec![start.address], Tags::default()).unwrap();
-    Core::new(start.seed, config, Arc::new(record))
 }
 
 struct Cluster {
@@ -43,13 +23,14 @@ struct Cluster {
 }
 
 impl Cluster {
-    fn new(n: u32, make: impl Fn(&ProcessStart<'_>) -> Node<Core> + 'static) -> Cluster {
-        let mut world = World::new(n, 1, Links::default(), move |start| make(&start));
-        (0..n).for_each(|i| world.start(i));
-        for i in 1..n {
-            let contact = world.contact(i, 0);
-            world.command(i, |core, cx| core.join(cx, &[contact]));
-        }
+    /// Returns `n` unencrypted nodes without disks.
+    fn new(n: u32, rate: MaxRate) -> Cluster {
+        Cluster::of(Hosts::plaintext(n, 1).build(move |process| process.core().with_max_event_rate(rate)))
+    }
+
+    fn of(mut world: World<Core>) -> Cluster {
+        let n = world.len();
+        world::start_all(&mut world, 0..n, 0);
         world.run(10 * SECOND);
         Cluster { world, published: Vec::new(), delivered: vec![Vec::new(); n as usize], latencies: Vec::new() }
     }
@@ -122,7 +103,7 @@ impl Cluster {
 /// Without batching, an event takes 25 kB in 224 datagrams. The windows are full during the measurement.
 #[test]
 fn batching_halves_the_bytes_per_event() {
-    let mut cluster = Cluster::new(64, |start| node(start, MaxRate::DEFAULT));
+    let mut cluster = Cluster::new(64, MaxRate::DEFAULT);
     cluster.load(64, 1, 4_200);
     for origins in [64, 1] {
         let (bytes, datagrams) = cluster.cost(origins, 1, 1_000);
@@ -134,7 +115,7 @@ fn batching_halves_the_bytes_per_event() {
 
 #[test]
 fn lone_event_after_a_load_is_relayed_at_once() {
-    let mut cluster = Cluster::new(64, |start| node(start, MaxRate::DEFAULT));
+    let mut cluster = Cluster::new(64, MaxRate::DEFAULT);
     cluster.load(64, 1, 200);
     cluster.run(200 * MS);
     cluster.latencies.clear();
@@ -148,7 +129,7 @@ fn lone_event_after_a_load_is_relayed_at_once() {
 /// At the highest default rate, an event must be repaired within two seconds.
 #[test]
 fn no_event_is_missed_under_load_and_packet_loss() {
-    let mut cluster = Cluster::new(64, |start| node(start, MaxRate::DEFAULT));
+    let mut cluster = Cluster::new(64, MaxRate::DEFAULT);
     cluster.set_loss(5);
     cluster.load(64, 2, 4_000);
     cluster.assert_all_delivered();
@@ -157,7 +138,7 @@ fn no_event_is_missed_under_load_and_packet_loss() {
 
 #[test]
 fn leaving_node_sends_its_batch() {
-    let mut cluster = Cluster::new(5, |start| node(start, MaxRate::DEFAULT));
+    let mut cluster = Cluster::new(5, MaxRate::DEFAULT);
     (0..100).for_each(|_| cluster.publish(0));
     cluster.world.command(0, |core, cx| core.leave(cx));
     let relayed = cluster.counters(0).relayed;
@@ -170,7 +151,7 @@ fn leaving_node_sends_its_batch() {
 
 #[test]
 fn accepted_events_survive_a_crash_of_their_origin() {
-    let mut cluster = Cluster::new(5, |start| node(start, MaxRate::DEFAULT));
+    let mut cluster = Cluster::new(5, MaxRate::DEFAULT);
     (0..100).for_each(|_| cluster.publish(0));
     cluster.world.kill(0);
     cluster.run(SECOND);
@@ -179,7 +160,7 @@ fn accepted_events_survive_a_crash_of_their_origin() {
 
 #[test]
 fn raised_rate_is_sustained_despite_a_pause() {
-    let mut cluster = Cluster::new(5, |start| node(start, rate(20_000)));
+    let mut cluster = Cluster::new(5, rate(20_000));
     cluster.load(5, 20, 2_200);
     cluster.world.pause(4, SECOND);
     cluster.load(4, 20, 2_500);
@@ -188,7 +169,7 @@ fn raised_rate_is_sustained_despite_a_pause() {
 
 #[test]
 fn raised_rate_is_sustained_despite_packet_loss() {
-    let mut cluster = Cluster::new(5, |start| node(start, rate(20_000)));
+    let mut cluster = Cluster::new(5, rate(20_000));
     cluster.load(5, 20, 2_200);
     cluster.set_loss(5);
     cluster.load(5, 20, 4_000);
@@ -198,10 +179,10 @@ fn raised_rate_is_sustained_despite_packet_loss() {
 /// The longest list of fingerprints must fit in a frame.
 #[test]
 fn gap_at_the_old_end_of_the_largest_window_is_repaired() {
-    let mut cluster = Cluster::new(2, |start| node(start, MaxRate::MAX));
+    let mut cluster = Cluster::new(2, MaxRate::MAX);
     cluster.load(1, 25, 4);
     cluster.run(SECOND);
-    cluster.world.set_links(Links { udp_loss_ppm: 1_000_000, ..Links::default() });
+    cluster.world.set_links(lossy_udp(100));
     cluster.load(1, 25, 20);
     cluster.set_loss(0);
     cluster.load(1, 25, 2_000);
@@ -212,7 +193,10 @@ fn gap_at_the_old_end_of_the_largest_window_is_repaired() {
 /// Windows converge to the smallest one, and the node that has it counts the events that it cannot receive any more.
 #[test]
 fn node_with_a_small_window_catches_up_from_large_ones() {
-    let mut cluster = Cluster::new(3, |start| node(start, if start.node == 2 { MaxRate::DEFAULT } else { rate(20_000) }));
+    let mut cluster =
+        Cluster::of(Hosts::plaintext(3, 1).build(|process| {
+            process.core().with_max_event_rate(if process.index == 2 { MaxRate::DEFAULT } else { rate(20_000) })
+        }));
     cluster.load(3, 1, 100);
     cluster.run(SECOND);
     cluster.world.partition(&[2]);
@@ -230,8 +214,10 @@ fn node_with_a_small_window_catches_up_from_large_ones() {
 fn restart_with_any_rate_repeats_no_event_and_catches_up() {
     let own_rate = Rc::new(Cell::new(rate(5_000)));
     let shared = Rc::clone(&own_rate);
-    let mut cluster =
-        Cluster::new(3, move |start| persistent_node(start, if start.node == 2 { shared.get() } else { rate(20_000) }));
+    let mut cluster = Cluster::of(Hosts::plaintext(3, 1).build(move |process| {
+        let rate = if process.index == 2 { shared.get() } else { rate(20_000) };
+        process.core().with_persistence(&process.restored).with_max_event_rate(rate)
+    }));
     for per_second in [20_000, 20_000, 2_000, 20_000] {
         cluster.load(2, 4, 3_000);
         cluster.world.kill(2);
@@ -248,10 +234,8 @@ fn largest_event_fits_an_encrypted_datagram_with_every_protocol() {
     for spread in [Spread::default(), Spread::rumor(every), Spread::mail(every), Spread::tree(every)] {
         let mut config = CoreConfig { spread, ..CoreConfig::default() };
         config.events.payload = UserEvent::MAX_PAYLOAD;
-        let mut cluster = Cluster::new(8, move |start| {
-            let settings = Settings::new(id(start.node), start.seed).encryption(encryption::required(start.seed));
-            Node::new(settings, core(start, config.clone()), Box::new(NoPeers))
-        });
+        let core = move |process| Process { config: config.clone(), ..process }.core();
+        let mut cluster = Cluster::of(Hosts::encrypted(8, 1).build(core));
         let name = "n".repeat(UserEvent::MAX_NAME);
         let mut publish = |payload: usize, glob: usize| {
             let filter = Filter::all().node(&"*".repeat(glob)).unwrap();

@@ -1,41 +1,20 @@
 //! Tests of `Full`: membership, events and history share one disk and survive a restart.
 
-use bruit_proto::harness::{Harness, Links};
-use bruit_proto::laws::{ConformanceTest, corrupted};
-use bruit_proto::{Duration, PeerId, Protocol, Reader, Record, Restored, Rng, Tags, Wire};
+use crate::cluster::{Cluster, Conformance, SECOND, live_members};
+use bruit_proto::Protocol;
+use bruit_proto::laws::round_trips;
 use bruit_stacks::beside::{Event, Message};
 use bruit_stacks::events::Filter;
 use bruit_stacks::history::{self, Operation};
-use bruit_stacks::{CoreConfig, Full, FullEvent, swim};
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use bruit_stacks::{Full, FullEvent, swim};
 
 const N: u32 = 5;
 
-fn record(site: u32, session: u64) -> Arc<Record> {
-    let at = format!("10.0.0.{site}:7946").parse().unwrap();
-    Arc::new(Record::new(&format!("n{site}"), session, vec![at], Tags::default()).unwrap())
+fn joined() -> Cluster<Full> {
+    Cluster::joined(N, 8 * SECOND, |process| process.full())
 }
 
-fn full(site: u32, session: u64, disk: &BTreeMap<Vec<u8>, Vec<u8>>) -> Full {
-    let restored = Restored::new(disk.clone());
-    Full::full(session, CoreConfig::default(), history::Config::default(), record(site, session), &restored)
-}
-
-fn joined() -> Harness<Full> {
-    let mut site = 0;
-    let mut net = Harness::with_ids((1..=N).map(|i| record(i, 1).id()).collect(), 1, Links::default(), |_| {
-        site += 1;
-        full(site, site.into(), &BTreeMap::new())
-    });
-    for i in 2..=N {
-        net.turn(i, |full, cx| full.join(cx, &[PeerId::contact(1)]));
-    }
-    net.run(Duration::from_secs(8));
-    net
-}
-
-fn entries(net: &Harness<Full>, i: u32) -> Vec<String> {
+fn entries(net: &Cluster<Full>, i: u32) -> Vec<String> {
     net.site(i).history().log().iter().map(|entry| format!("{entry:?}")).collect()
 }
 
@@ -44,18 +23,17 @@ fn cluster_recovers_from_full_restart_without_seeds() {
     let mut net = joined();
     net.turn(2, |full, cx| full.append(cx, Operation::Join, "n2", "ops")).expect("the entry is accepted");
     net.turn(3, |full, cx| full.event(cx, "deploy", b"v1", Filter::all())).expect("the event is accepted");
-    net.run(Duration::from_secs(8));
+    net.run(8 * SECOND);
     let before = entries(&net, 1);
     assert_eq!(before.len(), 1);
-    (1..=N).for_each(|i| drop(net.events(i)));
-    (1..=N).for_each(|i| net.kill(i));
+    net.discard_events();
+    net.kill_all();
     for i in 1..=N {
-        let disk = net.disk(i).clone();
-        net.restart(i, full(i, 100 + u64::from(i), &disk));
+        net.restore(i, 100 + u64::from(i), |process| process.full());
     }
-    net.run(Duration::from_secs(20));
+    net.run(20 * SECOND);
     for i in 1..=N {
-        assert_eq!(net.site(i).swim().members().filter(|m| m.is_live()).count(), N as usize, "node {i}");
+        assert_eq!(live_members(net.site(i)), N, "node {i}");
         assert_eq!(entries(&net, i), before, "node {i}");
         let redelivered = net.events(i).iter().any(|e| matches!(e, Event::Core(bruit_stacks::Event::Delivered(_))));
         assert!(!redelivered, "node {i} delivered the event again");
@@ -67,7 +45,7 @@ fn each_protocol_persists_under_its_own_prefix() {
     let mut net = joined();
     net.turn(1, |full, cx| full.append(cx, Operation::ForceLeave, "n9", "ops")).expect("the entry is accepted");
     net.turn(1, |full, cx| full.event(cx, "deploy", b"", Filter::all())).expect("the event is accepted");
-    net.run(Duration::from_secs(5));
+    net.run(5 * SECOND);
     let prefixes: Vec<&[u8]> = net.disk(1).keys().map(|key| &key[..2]).collect();
     let rows = |prefix: &[u8]| prefixes.iter().filter(|other| other.starts_with(prefix)).count();
     assert_eq!(
@@ -86,42 +64,27 @@ fn samples() -> Vec<<Full as Protocol>::Message> {
 
 #[test]
 fn messages_are_decoded_by_tag() {
-    for message in samples() {
-        let mut out = Vec::new();
-        message.encode(&mut out);
-        assert_eq!(Message::decode(&mut Reader::new(&out)), Ok(message));
-    }
+    round_trips(&samples());
 }
 
 #[test]
 fn passes_conformance_tests() {
-    let samples = samples();
-    let subject = ConformanceTest {
-        ids: (1..=N).map(|i| record(i, 1).id()).collect(),
-        make: &|site| full(site, site.into(), &BTreeMap::new()),
-        greet: &|site, full: &mut Full, cx| {
-            full.append(cx, Operation::Join, "n", "ops").expect("a node without peers accepts entries");
-            if site > 1 {
-                full.join(cx, &[PeerId::contact(1)]);
-            }
-        },
-        arbitrary: &|rng: &mut Rng| corrupted(&samples, rng),
-        timers: 19,
-        holds: &|full| full.swim().members().count() + full.events().store().len() + full.history().log().len(),
-        most: 6_000,
+    let mut test = Conformance::<Full>::new(19, 6_000);
+    test.before_join = |_, full, cx| {
+        full.append(cx, Operation::Join, "n", "ops").expect("a node without peers accepts entries");
     };
-    subject.check();
-    subject.check_composition();
+    test.other_size = |full| full.history().log().len();
+    test.check(|process| process.full(), &samples());
 }
 
 /// When histories are equal, comparing them only adds nine bytes to some of the failure detector's packets.
 #[test]
 fn history_digest_is_always_piggybacked() {
     let mut net = joined();
-    net.run(Duration::from_secs(20));
+    net.run(20 * SECOND);
     let before: Vec<u64> = (1..=N).map(|i| net.site(i).history().counters().compared).collect();
     net.record();
-    net.run(Duration::from_secs(60));
+    net.run(60 * SECOND);
     let trace = net.take_trace_lines();
     let packets = trace.iter().filter(|line| line.contains("Own(Digest("));
     let alone: Vec<_> = packets.filter(|line| !line.contains("Swim(")).collect();

@@ -1,14 +1,13 @@
 //! The traffic that endpoint state and the history cause when nodes join, measured on encrypted nodes in the simulator.
 #![cfg(feature = "state")]
 
-use crate::encryption;
-use bruit_aggregate::Aggregate;
-use bruit_node::{Node, Settings};
-use bruit_proto::{Duration, NoPeers, Peers, Record, Tags};
-use bruit_sim::{Links, ProcessStart, World, id, name};
+use crate::cluster::Process;
+use crate::cluster::world::{self, Hosts, lossy_udp};
+use bruit_proto::{Duration, Peers};
+use bruit_sim::{Links, World, id, name};
+use bruit_stacks::Full;
 use bruit_stacks::beside::Event;
 use bruit_stacks::history::{self, Operation};
-use bruit_stacks::{CoreConfig, Full};
 use std::sync::Arc;
 
 const STEP: Duration = Duration::from_millis(10);
@@ -27,17 +26,12 @@ enum Level {
     History,
 }
 
-fn node(birth: &ProcessStart<'_>, level: Level) -> Node<Full> {
-    let (seed, restored) = (birth.seed, birth.disk.restored());
-    let record = Arc::new(Record::new(&name(birth.node), seed, vec![birth.address], Tags::default()).unwrap());
-    let mut full = Full::full(seed, CoreConfig::default(), history::Config::default(), record.clone(), &restored);
-    if level >= Level::Legacy {
-        full = full.with_state(Arc::default(), &restored);
+fn node(process: &Process, level: Level) -> Full {
+    match level {
+        Level::Membership => process.full(),
+        Level::Legacy => process.stateful(),
+        Level::State | Level::History => process.stateful().with_aggregate(process.aggregate(Arc::default()), Box::new(drop)),
     }
-    if level >= Level::State {
-        full = full.with_aggregate(Aggregate::new(record.clone(), Arc::default()).unwrap(), Box::new(drop));
-    }
-    Node::new(Settings::new(record.id(), seed).encryption(encryption::required(seed)), full, Box::new(NoPeers))
 }
 
 /// The cost of a change to the cluster, without idle traffic.
@@ -61,7 +55,8 @@ struct Cluster {
 impl Cluster {
     fn new(levels: Vec<Level>, seed: u64, links: Links) -> Cluster {
         let of = levels.clone();
-        let world = World::new(levels.len() as u32, seed, links, move |birth| node(&birth, of[birth.node as usize]));
+        let hosts = Hosts::encrypted(levels.len() as u32, seed).links(links);
+        let world = hosts.build(move |process| node(&process, of[process.index as usize]));
         Cluster { world, levels, recording: Vec::new() }
     }
 
@@ -70,15 +65,9 @@ impl Cluster {
     }
 
     fn start(&mut self, i: u32) {
-        self.world.start(i);
-        let seed = self.running(Level::Membership).find(|seed| *seed != i);
-        if let Some(seed) = seed {
-            let contact = self.world.contact(i, seed);
-            self.world.command(i, |full, cx| full.join(cx, &[contact]));
-            if self.levels[i as usize] >= Level::History {
-                self.world.command(i, |full, cx| full.record_join(cx, name(i).into()));
-                self.recording.push(i);
-            }
+        if world::start(&mut self.world, i) && self.levels[i as usize] >= Level::History {
+            self.world.command(i, |full, cx| full.record_join(cx, name(i).into()));
+            self.recording.push(i);
         }
     }
 
@@ -105,13 +94,10 @@ impl Cluster {
         has_all_joins && self.running(Level::Membership).all(|i| is_stored(i) && digest(i) == digest(0))
     }
 
-    /// Starts the given nodes, `gap` apart, and runs until the cluster is idle.
-    fn join(&mut self, nodes: std::ops::Range<u32>, gap: Duration) -> Cost {
-        let (before, begin) = (self.world.total_traffic(), self.world.now());
-        for (k, i) in (0..).zip(nodes) {
-            while self.world.now() < begin + gap * k {
-                self.step();
-            }
+    /// Starts the given nodes at once, and runs until the cluster is idle.
+    fn join(&mut self, nodes: std::ops::Range<u32>) -> Cost {
+        let before = self.world.total_traffic();
+        for i in nodes {
             self.start(i);
         }
         let (start, mut times) = (self.world.now(), [None; 3]);
@@ -124,8 +110,7 @@ impl Cluster {
             }
         }
         let busy = self.world.total_traffic();
-        self.world.run(WINDOW);
-        let idle = self.world.total_traffic().bytes() - busy.bytes();
+        let idle = world::traffic(&mut self.world, WINDOW).bytes();
         assert!(self.has_members() && self.has_announcements() && self.has_history(), "the cluster converges");
         let [members, announced, recorded] = times.map(|time| time.unwrap_or(WINDOW));
         let bytes = (busy.bytes() - before.bytes()).saturating_sub(idle);
@@ -133,14 +118,10 @@ impl Cluster {
     }
 }
 
-fn lossy() -> Links {
-    Links { udp_loss_ppm: 50_000, ..Links::default() }
-}
-
 /// Returns the cost of starting `n` nodes at once, and that of one more joiner.
 fn measure(level: Level, n: u32, seed: u64, links: Links) -> [Cost; 2] {
     let mut cluster = Cluster::new(vec![level; n as usize + 1], seed, links);
-    [cluster.join(0..n, Duration::ZERO), cluster.join(n..n + 1, Duration::ZERO)]
+    [cluster.join(0..n), cluster.join(n..n + 1)]
 }
 
 /// Returns how many more bytes each change takes with the protocols of `level` than with those of `base`.
@@ -169,7 +150,7 @@ fn joins_cost_about_one_copy_per_node() {
 #[test]
 fn lost_batches_are_repaired() {
     for seed in 1..=4 {
-        for cost in measure(Level::History, 32, seed, lossy()) {
+        for cost in measure(Level::History, 32, seed, lossy_udp(5)) {
             assert!(cost.announced < Duration::from_secs(3) && cost.recorded < WINDOW, "seed {seed}: {cost:?}");
         }
     }
@@ -182,8 +163,8 @@ fn announcements_are_pushed_to_members_outside_the_tree() {
             let mut levels: Vec<Level> = (0..n).map(|i| if i % 3 == 0 { others } else { Level::History }).collect();
             levels.push(Level::History);
             let mut cluster = Cluster::new(levels, n.into(), Links::default());
-            cluster.join(0..n, Duration::ZERO);
-            let cost = cluster.join(n..n + 1, Duration::ZERO);
+            cluster.join(0..n);
+            let cost = cluster.join(n..n + 1);
             assert!(cost.announced < Duration::from_millis(600) && cost.recorded < WINDOW, "{n} nodes, {others:?}: {cost:?}");
         }
     }
@@ -193,7 +174,7 @@ fn announcements_are_pushed_to_members_outside_the_tree() {
 #[test]
 fn tree_survives_restarts_and_failures() {
     let mut cluster = Cluster::new(vec![Level::State; 40], 1, Links::default());
-    cluster.join(0..30, Duration::ZERO);
+    cluster.join(0..30);
     for i in 0..30 {
         cluster.world.kill(i);
         cluster.start(i);
@@ -207,7 +188,7 @@ fn tree_survives_restarts_and_failures() {
     (1..=10).for_each(|i| cluster.world.kill(i));
     cluster.world.run(WINDOW);
     for i in 30..40 {
-        let cost = cluster.join(i..i + 1, Duration::ZERO);
+        let cost = cluster.join(i..i + 1);
         assert!(cost.announced < cost.members + Duration::from_millis(100), "node {i}: {cost:?}");
     }
 }
@@ -216,7 +197,7 @@ fn tree_survives_restarts_and_failures() {
 #[test]
 fn pushed_entry_is_confirmed_as_replicated() {
     let mut cluster = Cluster::new(vec![Level::History; 3], 1, Links::default());
-    cluster.join(0..3, Duration::ZERO);
+    cluster.join(0..3);
     for (i, operation) in (0..3).cycle().zip([Operation::Leave; 12].into_iter().chain([Operation::Join; 3])) {
         let entry = cluster.world.command(i, |full, cx| full.append(cx, operation, "node", "ops")).unwrap();
         cluster.world.run(Duration::from_millis(if operation == Operation::Join { 450 } else { 150 }));
@@ -230,14 +211,14 @@ fn pushed_entry_is_confirmed_as_replicated() {
 #[test]
 fn joiner_receives_states_that_exceed_a_packet() {
     let mut cluster = Cluster::new(vec![Level::State; 25], 1, Links::default());
-    cluster.join(0..24, Duration::ZERO);
+    cluster.join(0..24);
     for (i, k) in (0..3).flat_map(|i| (0..20).map(move |k| (i, k))) {
         let value = "x".repeat(500);
         cluster.world.command(i, |full, cx| full.in_also(cx, |state, cx| state.set(cx, &format!("key-{k}"), &value).unwrap()));
         cluster.step();
     }
     cluster.world.run(WINDOW);
-    let cost = cluster.join(24..25, Duration::ZERO);
+    let cost = cluster.join(24..25);
     assert!(cost.announced < Duration::from_millis(300) && cost.bytes < 2 * (3 * 20 * 500), "{cost:?}");
     assert_eq!(
         cluster.world.protocol(24).state().unwrap().endpoint(id(0)),

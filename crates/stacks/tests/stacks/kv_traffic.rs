@@ -2,22 +2,20 @@
 //! large for a handshake between every pair.
 #![cfg(feature = "state")]
 
-use crate::encryption;
-use bruit_node::{KeyRing, Node, Settings};
-use bruit_proto::{Duration, NoPeers, Protocol, Reader, Record, Tags, Wire};
-use bruit_sim::{Direction, Links, ProcessStart, Traffic, World, id, name};
+use crate::cluster::world::{self, Hosts};
+use crate::cluster::{MS, Process, SECOND};
+use bruit_node::KeyRing;
+use bruit_proto::{Duration, Protocol, Reader, Wire};
+use bruit_sim::{Direction, Traffic, World};
+use bruit_stacks::Full;
 use bruit_stacks::beside::Message;
 use bruit_stacks::kv::{self, Ack, HandoverState, Kv, MAX_VALUE, Mutation, SyncState};
-use bruit_stacks::{CoreConfig, Full, history};
 use bruit_wire::{Unsealed, length_size, take_message, unseal};
 use std::cell::{Cell, RefCell};
 use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-
-const MILLISECOND: Duration = Duration::from_millis(1);
-const SECOND: Duration = Duration::from_secs(1);
 
 /// The configuration of a node.
 #[derive(Clone, Copy, PartialEq)]
@@ -50,50 +48,34 @@ fn store_bytes(keys: &KeyRing, session: u64, datagram: &[u8]) -> usize {
     bytes
 }
 
-fn node(start: &ProcessStart<'_>, kind: Kind, acknowledged: Arc<AtomicU64>) -> Node<Full> {
-    let (me, seed) = (id(start.node), start.seed);
-    let record = Arc::new(Record::new(&name(start.node), seed, vec![start.address], Tags::default()).unwrap());
-    let mut full = Full::full(seed, CoreConfig::default(), history::Config::default(), record, &start.disk.restored());
-    if kind != Kind::Revision1 {
-        full = full.with_state(Arc::default(), &start.disk.restored());
-    }
+fn node(process: &Process, kind: Kind, acknowledged: Arc<AtomicU64>) -> Full {
+    let full = if kind == Kind::Revision1 { process.full() } else { process.stateful() };
     let alone = if kind == Kind::Seedless { Duration::ZERO } else { kv::Config::default().alone };
-    let config = Arc::new(kv::Config { alone, ..kv::Config::default() });
     let watcher = move |event| {
         acknowledged.fetch_add(matches!(event, kv::Event::Written { done: true, .. }).into(), Ordering::Relaxed);
     };
-    let full = full.with_kv(Kv::new(me, config, Full::take_kv(&mut start.disk.restored())).unwrap(), Box::new(watcher));
-    Node::new(Settings::new(me, seed).encryption(encryption::required(seed)), full, Box::new(NoPeers))
+    full.with_kv(process.kv(kv::Config { alone, ..kv::Config::default() }), Box::new(watcher))
 }
 
 impl Cluster {
     fn new(hosts: u32, seed: u64, kind: impl Fn(u32) -> Kind + 'static) -> Cluster {
-        let (acknowledged, sessions) = (Arc::<AtomicU64>::default(), Rc::new(RefCell::new(vec![0; hosts as usize])));
+        let acknowledged = Arc::<AtomicU64>::default();
+        let sessions = Rc::new(RefCell::new(vec![0; hosts as usize]));
         let shared = (Arc::clone(&acknowledged), Rc::clone(&sessions));
-        let make = move |start: ProcessStart<'_>| {
-            shared.1.borrow_mut()[start.node as usize] = start.seed;
-            node(&start, kind(start.node), Arc::clone(&shared.0))
-        };
-        Cluster { world: World::new(hosts, seed, Links::default(), make), acknowledged, sessions }
+        let world = Hosts::encrypted(hosts, seed).build(move |process| {
+            shared.1.borrow_mut()[process.index as usize] = process.session;
+            node(&process, kind(process.index), Arc::clone(&shared.0))
+        });
+        Cluster { world, acknowledged, sessions }
     }
 
     /// Returns `n` idle agents with an empty database.
     fn idle(n: u32, seed: u64) -> Cluster {
         let mut cluster = Cluster::new(n, seed, |_| Kind::Agent);
-        cluster.start(0..n, 0);
+        world::start_all(&mut cluster.world, 0..n, 0);
         cluster.until_synced(0..n, 10 * SECOND);
         cluster.world.run(20 * SECOND);
         cluster
-    }
-
-    fn start(&mut self, nodes: Range<u32>, seed: u32) {
-        nodes.clone().for_each(|i| self.world.start(i));
-        nodes.filter(|i| *i != seed).for_each(|i| self.join(i, seed));
-    }
-
-    fn join(&mut self, i: u32, seed: u32) {
-        let contact = self.world.contact(i, seed);
-        self.world.command(i, |full, cx| full.join(cx, &[contact]));
     }
 
     fn kv(&self, i: u32) -> &Kv {
@@ -109,13 +91,13 @@ impl Cluster {
     /// Returns the time until `test` holds on all of `nodes`.
     #[track_caller]
     fn until(&mut self, nodes: Range<u32>, timeout: Duration, test: impl Fn(&Kv) -> bool) -> Duration {
-        let start = self.world.now();
-        loop {
-            let (took, failing) = (self.world.now() - start, nodes.clone().find(|i| !test(self.kv(*i))));
-            let Some(i) = failing else { return took };
-            assert!(took < timeout, "node {i} after {took:?}: {:?}", self.kv(i).sync_status(Default::default()));
-            self.world.run((timeout / 200).max(Duration::from_micros(500)));
-        }
+        let failing = |world: &World<Full>| nodes.clone().find(|i| !test(world.protocol(*i).kv().unwrap()));
+        let step = (timeout / 200).max(Duration::from_micros(500));
+        let Some(took) = world::until(&mut self.world, step, timeout, |world| failing(world).is_none()) else {
+            let i = failing(&self.world).unwrap();
+            panic!("node {i} after {timeout:?}: {:?}", self.kv(i).sync_status(Default::default()));
+        };
+        took
     }
 
     #[track_caller]
@@ -129,7 +111,7 @@ impl Cluster {
     /// Runs `action` and the rest of ten seconds. Returns the bytes of the store's datagrams, and the traffic of all protocols.
     fn measure(&mut self, action: impl FnOnce(&mut Cluster)) -> (u64, Traffic) {
         let (before, end, bytes) = (self.world.total_traffic(), self.world.now() + 10 * SECOND, Rc::new(Cell::new(0)));
-        let (keys, sessions, sum) = (encryption::keys(), Rc::clone(&self.sessions), Rc::clone(&bytes));
+        let (keys, sessions, sum) = (world::keys(), Rc::clone(&self.sessions), Rc::clone(&bytes));
         self.world
             .tap(move |_, _, to, datagram| sum.set(sum.get() + store_bytes(&keys, sessions.borrow()[to as usize], datagram)));
         action(self);
@@ -147,13 +129,13 @@ fn a_cold_start_and_a_join_cost_a_few_handshakes_per_node() {
     for (n, seed_kind) in [(64, Kind::Agent), (64, Kind::Seedless), (128, Kind::Agent)] {
         let mut cluster = Cluster::new(n + 1, 1, move |i| if i == 0 { seed_kind } else { Kind::Agent });
         let (start, _) = cluster.measure(|cluster| {
-            cluster.start(0..n, 0);
+            world::start_all(&mut cluster.world, 0..n, 0);
             cluster.until_synced(0..n, 8 * SECOND);
         });
         cluster.put(0, "key", 10, 1);
         cluster.world.run(15 * SECOND);
         let (join, _) = cluster.measure(|cluster| {
-            cluster.start(n..n + 1, 0);
+            world::start_all(&mut cluster.world, n..n + 1, 0);
             cluster.until(n..n + 1, SECOND, |kv| kv.get("key").is_ok_and(|row| row.is_some()));
         });
         assert!(start < 2500 * u64::from(n) && join < 6000, "{start} and {join} bytes");
@@ -170,7 +152,7 @@ fn values_of_any_size_reach_all_nodes_promptly_and_once() {
         let key = format!("{size:024}");
         let (datagram_bytes, traffic) = cluster.measure(|cluster| {
             cluster.put(writer, &key, size, 1);
-            cluster.until(0..64, 30 * MILLISECOND, has(&key));
+            cluster.until(0..64, 30 * MS, has(&key));
         });
         let bytes_per_node = (datagram_bytes + traffic.stream_bytes) as usize / 64;
         assert!(bytes_per_node < size + size / 100 + 700, "{bytes_per_node} bytes for {size}");
@@ -184,13 +166,13 @@ fn a_second_node_acknowledges_a_write_within_milliseconds() {
         let mut cluster = Cluster::idle(n, 3);
         let acknowledged = Arc::clone(&cluster.acknowledged);
         let mut times = [1, 2, 3, 4, 5, 6, 7, 8, 9].map(|count| {
-            cluster.world.run(200 * MILLISECOND);
+            cluster.world.run(200 * MS);
             cluster.put(1, "key", size, 2);
-            cluster.until(1..2, 120 * MILLISECOND, |_| acknowledged.load(Ordering::Relaxed) == count)
+            cluster.until(1..2, 120 * MS, |_| acknowledged.load(Ordering::Relaxed) == count)
         });
         // The simulated disks take 1 ms, but a quarter of their writes take 20 ms or more.
         times.sort_unstable();
-        assert!(times[3] <= 8 * MILLISECOND, "{times:?} for {size} bytes among {n} nodes");
+        assert!(times[3] <= 8 * MS, "{times:?} for {size} bytes among {n} nodes");
     }
 }
 
@@ -202,7 +184,7 @@ fn many_large_writes_share_a_bounded_number_of_streams() {
     for (writer, round) in (0..n).flat_map(|writer| (0..3).map(move |round| (writer, round))) {
         cluster.put(writer, &format!("{writer}/{round}"), 2000, 1);
     }
-    cluster.until(0..n, 100 * MILLISECOND, |kv| kv.table().len() == 3 * n as usize);
+    cluster.until(0..n, 100 * MS, |kv| kv.table().len() == 3 * n as usize);
     let dials = (cluster.world.total_traffic() - before).dials;
     assert!(dials < 32 * u64::from(n), "{dials} connections");
     cluster.world.run(8 * SECOND);
@@ -212,13 +194,13 @@ fn many_large_writes_share_a_bounded_number_of_streams() {
 #[test]
 fn large_values_bypass_failed_nodes_and_reach_nodes_of_revision_1() {
     let mut cluster = Cluster::new(40, 5, |i| if (30..34).contains(&i) { Kind::Revision1 } else { Kind::Agent });
-    cluster.start(0..40, 0);
+    world::start_all(&mut cluster.world, 0..40, 0);
     cluster.until(0..40, 30 * SECOND, |kv| kv.state() == SyncState::Synced);
     cluster.world.run(20 * SECOND);
     (34..40).for_each(|i| cluster.world.kill(i));
     cluster.put(1, "new", 50_000, 1);
-    cluster.until(0..30, 50 * MILLISECOND, has("new"));
-    cluster.until(0..34, 200 * MILLISECOND, has("new"));
+    cluster.until(0..30, 50 * MS, has("new"));
+    cluster.until(0..34, 200 * MS, has("new"));
     cluster.put(30, "old", 50_000, 1);
     cluster.until(0..34, 5 * SECOND, has("old"));
 }
@@ -230,12 +212,12 @@ fn updates_pass_through_nodes_that_have_restarted_unnoticed() {
     cluster.world.run(SECOND);
     for i in 1..20 {
         cluster.world.kill(i);
-        cluster.start(i..i + 1, 0);
+        world::start_all(&mut cluster.world, i..i + 1, 0);
         cluster.until(i..i + 1, 3 * SECOND, |kv| kv.state() == SyncState::Synced);
     }
     cluster.world.run(SECOND);
     cluster.put(0, "after", 10, 1);
-    cluster.until(0..40, 30 * MILLISECOND, has("after"));
+    cluster.until(0..40, 30 * MS, has("after"));
 }
 
 #[test]
@@ -243,18 +225,18 @@ fn new_nodes_are_never_readable_without_the_data_of_a_single_member() {
     for seed in 0..6 {
         let mut cluster = Cluster::new(40, seed, |_| Kind::Agent);
         let holder = 1 + seed as u32;
-        cluster.start(holder..holder + 1, holder);
+        world::start_all(&mut cluster.world, holder..holder + 1, holder);
         cluster.until_synced(holder..holder + 1, 5 * SECOND);
         cluster.put(holder, "key", 10, 1);
         cluster.world.run(SECOND);
-        cluster.start(10..40, holder);
+        world::start_all(&mut cluster.world, 10..40, holder);
         let is_synced = |kv: &Kv| {
             assert!(!kv.state().is_readable() || has("key")(kv));
             kv.state() == SyncState::Synced
         };
         while (10..40).filter(|i| is_synced(cluster.kv(*i))).count() < 30 {
             assert!(cluster.world.now() < 10 * SECOND);
-            cluster.world.run(MILLISECOND);
+            cluster.world.run(MS);
         }
     }
 }
@@ -263,15 +245,15 @@ fn new_nodes_are_never_readable_without_the_data_of_a_single_member() {
 fn independent_databases_stay_separate_until_they_are_merged() {
     let mut cluster = Cluster::new(32, 7, |_| Kind::Agent);
     for (nodes, key) in [(0..28, "large"), (28..32, "small")] {
-        cluster.start(nodes.clone(), nodes.start);
+        world::start_all(&mut cluster.world, nodes.clone(), nodes.start);
         cluster.until_synced(nodes.clone(), 10 * SECOND);
         cluster.put(nodes.start, key, 10, 1);
     }
     cluster.world.run(61 * SECOND);
-    cluster.join(28, 0);
+    world::join(&mut cluster.world, 28, 0);
     for i in 0..200 {
         cluster.put(i % 32, &format!("{}/{}", i % 32 < 28, i % 2), [10, 2000][i as usize % 2], 1);
-        cluster.world.run(5 * MILLISECOND);
+        cluster.world.run(5 * MS);
     }
     cluster.until(0..28, 20 * SECOND, |kv| kv.conflicting_peers().count() == 4);
     cluster.until(28..32, 20 * SECOND, |kv| kv.conflicting_peers().count() == 28);
@@ -287,7 +269,7 @@ fn a_handover_finds_the_only_node_that_stays() {
     let mut cluster = Cluster::idle(24, 8);
     cluster.world.partition(&[1]);
     cluster.put(1, "key", 10, 1);
-    cluster.world.run(100 * MILLISECOND);
+    cluster.world.run(100 * MS);
     cluster.world.heal();
     (1..24).for_each(|i| cluster.world.command(i, |full, cx| full.hand_over_kv(cx, 20 * SECOND)));
     cluster.until(1..24, 20 * SECOND, |kv| kv.handover() == Some(HandoverState::Complete));
@@ -301,7 +283,7 @@ fn a_member_without_udp_neither_blocks_a_new_cluster_nor_stays_stale() {
     {
         let mut cluster = Cluster::new(n, 9, |_| Kind::Agent);
         cluster.world.block_udp(blocked, direction);
-        cluster.start(0..n, 0);
+        world::start_all(&mut cluster.world, 0..n, 0);
         cluster.until(0..n, 30 * SECOND, |kv| kv.state() == SyncState::Synced);
         cluster.put(blocked, "outward", 10, 2);
         cluster.put(1, "inward", 10, 1);
@@ -334,11 +316,11 @@ fn a_replica_whose_udp_is_blocked_later_keeps_up_and_hands_over() {
 #[test]
 fn the_only_data_is_found_behind_a_udp_firewall() {
     let mut cluster = Cluster::new(4, 10, |i| if i == 0 { Kind::Seedless } else { Kind::Agent });
-    cluster.start(0..1, 0);
+    world::start_all(&mut cluster.world, 0..1, 0);
     cluster.until_synced(0..1, 5 * SECOND);
     cluster.put(0, "key", 10, 1);
     cluster.world.block_udp(0, Direction::Both);
-    cluster.start(1..4, 0);
+    world::start_all(&mut cluster.world, 1..4, 0);
     cluster.until(1..4, 30 * SECOND, |kv| kv.state().is_readable());
     assert!((1..4).all(|i| has("key")(cluster.kv(i))));
 }
@@ -348,13 +330,13 @@ fn a_young_cluster_keeps_its_values_when_a_younger_one_joins() {
     for seed in 0..4 {
         let mut cluster = Cluster::new(16, seed, |_| Kind::Agent);
         for (nodes, size) in [(0..12, 1), (12..16, 2)] {
-            cluster.start(nodes.clone(), nodes.start);
+            world::start_all(&mut cluster.world, nodes.clone(), nodes.start);
             cluster.until_synced(nodes.clone(), 10 * SECOND);
             cluster.put(nodes.start, "config", size, 2);
             cluster.put(nodes.start, &format!("only/{size}"), size, 2);
             cluster.world.run(SECOND);
         }
-        cluster.join(12, 0);
+        world::join(&mut cluster.world, 12, 0);
         let is_established = |kv: &Kv| kv.table().row("config").is_some_and(|row| row.value().len() == 1);
         cluster.until(0..16, 20 * SECOND, |kv| is_established(kv) && has("only/1")(kv) && has("only/2")(kv));
         cluster.until_synced(0..16, 20 * SECOND);

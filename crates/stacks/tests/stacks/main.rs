@@ -3,9 +3,9 @@
 mod beside;
 mod blocked_udp;
 mod carrier;
+mod cluster;
 mod core;
 mod custom_protocol;
-mod encryption;
 mod event_load;
 mod full;
 mod join_traffic;

@@ -1,7 +1,9 @@
 //! A node's services count as published only when the other members list them.
 #![cfg(feature = "state")]
 
-use crate::service_world::{hosts, lists, lossy, secs, services, settled, start, web};
+use crate::cluster::world::{lossy_udp, until};
+use crate::cluster::{MS, SECOND};
+use crate::service_world::{hosts, lists, services, settled, start, web};
 use bruit_proto::{Duration, plant};
 use bruit_sim::{World, name};
 use bruit_stacks::Full;
@@ -13,12 +15,7 @@ fn is_published(world: &mut World<Full>, i: u32) -> bool {
 
 /// Returns the time until the services of node `i` are published, to the millisecond.
 fn until_published(world: &mut World<Full>, i: u32) -> Duration {
-    let began = world.now();
-    while !is_published(world, i) {
-        assert!(world.now() - began < secs(20), "the services are never published");
-        world.run(Duration::from_millis(1));
-    }
-    world.now() - began
+    until(world, MS, 20 * SECOND, |world| is_published(world, i)).expect("the services are published")
 }
 
 fn restart(world: &mut World<Full>, i: u32) {
@@ -31,13 +28,13 @@ fn restart(world: &mut World<Full>, i: u32) {
 /// Restarts some nodes in turn. Returns whether all members listed each of them as soon as it was published.
 fn is_rolling_restart_safe(n: u32, seed: u64, count: usize, loss: u32) -> bool {
     let mut world = settled(hosts(n, seed, move |_| Some(services(count))));
-    world.set_links(lossy(loss));
+    world.set_links(lossy_udp(loss));
     (1..n.min(4)).all(|restarted| {
         restart(&mut world, restarted);
         let elapsed = until_published(&mut world, restarted);
-        assert!(loss > 0 || elapsed < secs(1), "seed {seed}: {elapsed:?}");
+        assert!(loss > 0 || elapsed < SECOND, "seed {seed}: {elapsed:?}");
         let is_listed = (0..n).all(|i| i == restarted || lists(&world, i, restarted));
-        world.run(secs(5));
+        world.run(5 * SECOND);
         is_listed
     })
 }
@@ -62,9 +59,9 @@ fn silent_and_stateless_members_delay_by_seconds() {
     let mut world = settled(hosts(5, 1, |i| (i != 3).then(|| services(1))));
     world.cut(4, 1);
     restart(&mut world, 1);
-    world.run(secs(2));
+    world.run(2 * SECOND);
     assert_eq!(world.entry(1, |node, now| node.protocol().members_awaiting_services(now.mono)), [name(3), name(4)]);
-    assert!(until_published(&mut world, 1) < secs(3));
+    assert!(until_published(&mut world, 1) < 3 * SECOND);
 }
 
 #[test]
@@ -72,7 +69,7 @@ fn node_that_reaches_no_member_is_not_published() {
     let mut world = settled(hosts(4, 1, |_| Some(services(1))));
     world.partition(&[1]);
     restart(&mut world, 1);
-    world.run(secs(60));
+    world.run(60 * SECOND);
     assert!(!is_published(&mut world, 1));
     world.heal();
     until_published(&mut world, 1);
@@ -112,5 +109,5 @@ fn large_cluster_is_sampled() {
     world.command(1, |full, cx| full.register_service(cx, &web().with_status(Status::Failing))).unwrap();
     world.command(1, |full, cx| full.confirm_services(cx));
     assert_eq!(world.entry(1, |node, now| node.protocol().members_awaiting_services(now.mono)).len(), 16);
-    assert!(until_published(&mut world, 1) < secs(1));
+    assert!(until_published(&mut world, 1) < SECOND);
 }

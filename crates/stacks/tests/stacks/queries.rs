@@ -4,13 +4,12 @@ mod absence;
 mod cluster;
 mod swarm;
 
-use bruit_proto::{Duration, Peers};
+use crate::cluster::SECOND;
+use bruit_proto::Peers;
 use bruit_sim::{Links, id};
 use bruit_stacks::query::{ANSWER_GRACE, Answer, DEFAULT_TIMEOUT, InvalidQuery, MAX_PAYLOAD, Query, Reply};
 use bruit_stacks::unicast::{DirectMessage, MAX_PENDING};
 use cluster::{Cluster, ECHO, STEP};
-
-const SECOND: Duration = Duration::from_secs(1);
 
 fn names(replies: &[Reply]) -> Vec<&'static str> {
     replies.iter().map(|reply| reply.outcome.name()).collect()

@@ -1,21 +1,13 @@
 //! Simulated clusters of full stacks that offer services.
 #![cfg(feature = "state")]
 
-use bruit_node::{Node, Settings};
-use bruit_proto::{Duration, NoPeers, Record, Tags};
-use bruit_sim::{Links, ProcessStart, World, id, name};
+use crate::cluster::SECOND;
+use crate::cluster::world::Hosts;
+use bruit_sim::{World, name};
+use bruit_stacks::Full;
 use bruit_stacks::lifecycle::{self, Seed};
 use bruit_stacks::service::{DEFAULT_STALE_FOR, Service};
-use bruit_stacks::{CoreConfig, Full};
 use std::sync::Arc;
-
-pub(crate) fn secs(n: u64) -> Duration {
-    Duration::from_secs(n)
-}
-
-pub(crate) fn lossy(percent: u32) -> Links {
-    Links { udp_loss_ppm: percent * 10_000, ..Links::default() }
-}
 
 pub(crate) fn web() -> Service {
     Service::new("web", 80).unwrap()
@@ -29,18 +21,12 @@ pub(crate) fn services(count: usize) -> Vec<Service> {
 
 /// Returns hosts without processes. `offered` gives the services of a host, or `None` if it has no endpoint state.
 pub(crate) fn hosts(n: u32, seed: u64, offered: impl Fn(u32) -> Option<Vec<Service>> + 'static) -> World<Full> {
-    World::new(n, seed, Links::default(), move |start: ProcessStart<'_>| {
-        let record = Record::new(&name(start.node), start.seed, vec![start.address], Tags::default()).unwrap();
-        let restored = start.disk.restored();
+    Hosts::plaintext(n, seed).build(move |process| {
         let mut config = lifecycle::Config::default();
-        config.has_seeds = start.node != 0;
-        let mut full = Full::full(start.seed, CoreConfig::default(), Default::default(), Arc::new(record), &restored)
-            .with_lifecycle(config, Box::new(drop));
-        if let Some(services) = offered(start.node) {
-            full = full.with_state(Arc::default(), &restored);
-            full = full.with_services(services, DEFAULT_STALE_FOR, Box::new(|_| {}));
-        }
-        Node::new(Settings::new(id(start.node), start.seed), full, Box::new(NoPeers))
+        config.has_seeds = process.index != 0;
+        let full = process.full().with_lifecycle(config, Box::new(drop));
+        let Some(services) = offered(process.index) else { return full };
+        full.with_state(Arc::default(), &process.restored).with_services(services, DEFAULT_STALE_FOR, Box::new(|_| {}))
     })
 }
 
@@ -58,7 +44,7 @@ pub(crate) fn settled(mut world: World<Full>) -> World<Full> {
     for i in 0..world.len() {
         start(&mut world, i);
     }
-    world.run(secs(15));
+    world.run(15 * SECOND);
     world
 }
 

@@ -1,104 +1,70 @@
 //! Tests of shared keys: they are held in the key-value store, and nodes without the store see the same values.
 #![cfg(feature = "state")]
 
+use crate::cluster::{Cluster, Process, SECOND, id};
 use bruit_kit::Schema;
-use bruit_proto::harness::{Harness, Links};
-use bruit_proto::{Duration, PeerId, Record, Restored, Rng, Tags};
+use bruit_proto::{Duration, Rng};
 use bruit_stacks::beside::Event;
-use bruit_stacks::kv::{self, Kv};
 use bruit_stacks::state::{self, Key, NotRemoved, Refused};
-use bruit_stacks::{CoreConfig, Full, FullEvent, history};
+use bruit_stacks::{Full, FullEvent, kv};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 const N: u32 = 4;
 
-type Disk = BTreeMap<Vec<u8>, Vec<u8>>;
-
-fn id(site: u32) -> PeerId {
-    record(site, 1).id()
-}
-
-fn record(site: u32, session: u64) -> Arc<Record> {
-    let at = format!("10.0.0.{site}:7946").parse().unwrap();
-    Arc::new(Record::new(&format!("n{site}"), session, vec![at], Tags::default()).unwrap())
-}
-
 /// Returns a node with endpoint state and no key-value store, like an agent of version 0.1.0.
-fn legacy_node(site: u32, session: u64, disk: &Disk) -> Full {
-    state_node(state::Config::default(), site, session, disk)
+fn legacy_node(process: Process) -> Full {
+    process.stateful()
 }
 
-fn state_node(config: state::Config, site: u32, session: u64, disk: &Disk) -> Full {
-    let restored = Restored::new(disk.clone());
-    let full = Full::full(session, CoreConfig::default(), history::Config::default(), record(site, session), &restored);
-    full.with_state(Arc::new(config), &restored)
+fn kv_node(process: Process) -> Full {
+    add_kv(process.stateful(), &process)
 }
 
-fn kv_node(site: u32, session: u64, disk: &Disk) -> Full {
-    add_kv(legacy_node(site, session, disk), disk)
+fn add_kv(full: Full, process: &Process) -> Full {
+    full.with_kv(process.kv(kv::Config::default()), Box::new(drop))
 }
 
-fn add_kv(full: Full, disk: &Disk) -> Full {
-    let kv = Kv::new(full.swim().me().id(), Arc::default(), Full::take_kv(&mut Restored::new(disk.clone()))).unwrap();
-    full.with_kv(kv, Box::new(|_| {}))
+/// Returns a cluster that has run long enough to detect which members have the store.
+fn joined(make: impl Fn(Process) -> Full) -> Cluster<Full> {
+    Cluster::joined(N, 15 * SECOND, make)
 }
 
-struct Cluster(Harness<Full>);
-
-impl Cluster {
-    /// Returns a joined cluster that has run long enough to detect which members have the store.
-    fn of(make: impl Fn(u32) -> Full) -> Cluster {
-        let mut site = 0;
-        let mut net = Harness::with_ids((1..=N).map(id).collect(), 1, Links::default(), |_| {
-            site += 1;
-            make(site)
-        });
-        for i in 2..=N {
-            net.turn(i, |full, cx| full.join(cx, &[PeerId::contact(1)]));
-        }
-        net.run(Duration::from_secs(15));
-        Cluster(net)
-    }
-
-    fn run(&mut self, secs: u64) {
-        self.0.run(Duration::from_secs(secs));
-    }
-
+impl Cluster<Full> {
     fn set(&mut self, i: u32, key: &str, value: &str) -> Result<u64, Refused> {
-        self.0.turn(i, |full, cx| full.in_also(cx, |state, cx| state.set_in(cx, "bucket", key, value))).unwrap()
+        self.turn(i, |full, cx| full.in_also(cx, |state, cx| state.set_in(cx, "bucket", key, value))).unwrap()
     }
 
     fn put(&mut self, i: u32, key: &str, value: &str) -> Result<kv::Accepted, kv::Refused> {
         let mutation = kv::Mutation { key: key.into(), value: Some(value.into()), ttl: None, only_if: None };
-        self.0.turn(i, |full, cx| full.write(cx, &[mutation], None)).unwrap()
+        self.turn(i, |full, cx| full.write(cx, &[mutation], None)).unwrap()
     }
 
     fn remove(&mut self, i: u32, key: &str) -> Result<(), NotRemoved> {
-        self.0.turn(i, |full, cx| full.in_also(cx, |state, cx| state.remove_in(cx, "bucket", key))).unwrap()
+        self.turn(i, |full, cx| full.in_also(cx, |state, cx| state.remove_in(cx, "bucket", key))).unwrap()
     }
 
     fn value(&self, i: u32, key: &str) -> Option<String> {
-        let shared = self.0.site(i).state().unwrap().get_in("bucket", key)?;
+        let shared = self.site(i).state().unwrap().get_in("bucket", key)?;
         Some(shared.value.value.to_string())
     }
 
     /// Returns the distinct values of a key at the running nodes. The set has one element if they agree.
     fn values(&self, key: &str) -> BTreeSet<Option<String>> {
-        (1..=N).filter(|i| self.0.is_up(*i)).map(|i| self.value(i, key)).collect()
+        (1..=N).filter(|i| self.is_up(*i)).map(|i| self.value(i, key)).collect()
     }
 
     /// Returns the number of shared keys that node `i` publishes in its endpoint state.
     fn published_count(&self, i: u32) -> usize {
-        let state = self.0.site(i).state().unwrap();
+        let state = self.site(i).state().unwrap();
         state.endpoint(id(i)).unwrap().values().filter(|value| value.0.is_shared()).count()
     }
 
-    fn restart(&mut self, i: u32, make: fn(u32, u64, &Disk) -> Full) {
-        let disk = self.0.disk(i).clone();
-        self.0.restart(i, make(i, 100 + u64::from(i) + self.0.now().0, &disk));
-        let to = if i == 1 { 2 } else { 1 };
-        self.0.turn(i, |full, cx| full.join(cx, &[PeerId::contact(to)]));
+    /// Restarts node `i` from its disk, and joins it through another node.
+    fn rejoin(&mut self, i: u32, make: fn(Process) -> Full) {
+        let session = 100 + u64::from(i) + self.now().0;
+        self.restore(i, session, make);
+        self.join(i, &[if i == 1 { 2 } else { 1 }]);
     }
 }
 
@@ -115,83 +81,83 @@ fn shared_keys_are_held_only_in_the_store_and_outlive_their_writer() {
     // A node is dropped after a minute of silence.
     let minute = Duration::from_secs(60);
     let config = state::Config { expire: minute, quarantine: minute, ..state::Config::default() };
-    let mut cluster = Cluster::of(|i| add_kv(state_node(config.clone(), i, i.into(), &Disk::new()), &Disk::new()));
+    let mut cluster = joined(|process| add_kv(process.full().with_state(Arc::new(config.clone()), &process.restored), &process));
     cluster.set(2, "n_val", "3").unwrap();
-    cluster.run(1);
-    cluster.0.events(1);
+    cluster.run(SECOND);
+    cluster.events(1);
     cluster.set(3, "n_val", "5").unwrap();
     cluster.set(3, "owner", "ops").unwrap();
-    cluster.run(1);
+    cluster.run(SECOND);
     assert_eq!((cluster.values("n_val"), cluster.values("owner")), (one("5"), one("ops")));
     let is_shared_change = |event: &FullEvent| matches!(event, Event::Also(state::Event::Changed { key, .. }) if key.is_shared());
-    assert_eq!(cluster.0.events(1).iter().filter(|event| is_shared_change(event)).count(), 2, "each change is reported once");
+    assert_eq!(cluster.events(1).iter().filter(|event| is_shared_change(event)).count(), 2, "each change is reported once");
     cluster.set(3, "owner", "ops").unwrap();
-    cluster.run(1);
-    assert!(!cluster.0.events(1).iter().any(is_shared_change), "rewriting the same value is not a change");
+    cluster.run(SECOND);
+    assert!(!cluster.events(1).iter().any(is_shared_change), "rewriting the same value is not a change");
     assert_eq!((1..=N).map(|i| cluster.published_count(i)).sum::<usize>(), 0);
-    let row = cluster.0.site(1).kv().unwrap().get("state/bucket/n_val").unwrap().cloned();
+    let row = cluster.site(1).kv().unwrap().get("state/bucket/n_val").unwrap().cloned();
     assert_eq!(row.map(|row| (row.value().to_vec(), row.version().by)), Some((b"5".to_vec(), id(3))));
-    cluster.0.turn(3, Full::leave);
-    cluster.run(2);
-    cluster.0.kill(3);
-    cluster.run(200);
-    assert!(cluster.0.site(1).state().unwrap().endpoint(id(3)).is_none(), "the writer has expired");
+    cluster.turn(3, Full::leave);
+    cluster.run(2 * SECOND);
+    cluster.kill(3);
+    cluster.run(200 * SECOND);
+    assert!(cluster.site(1).state().unwrap().endpoint(id(3)).is_none(), "the writer has expired");
     assert_eq!((cluster.values("n_val"), cluster.values("owner")), (one("5"), one("ops")));
 }
 
 #[test]
 fn any_node_can_remove_a_key_permanently() {
-    let mut cluster = Cluster::of(|i| kv_node(i, i.into(), &Disk::new()));
+    let mut cluster = joined(kv_node);
     cluster.set(2, "n_val", "3").unwrap();
-    cluster.run(1);
-    cluster.0.kill(2);
+    cluster.run(SECOND);
+    cluster.kill(2);
     assert_eq!(cluster.remove(4, "n_val"), Ok(()));
     assert_eq!(cluster.remove(4, "n_val"), Err(NotRemoved::Unknown(Key::shared("bucket", "n_val"))));
-    cluster.run(1);
+    cluster.run(SECOND);
     assert_eq!(cluster.values("n_val"), none());
-    cluster.restart(2, kv_node);
-    cluster.run(20);
+    cluster.rejoin(2, kv_node);
+    cluster.run(20 * SECOND);
     assert_eq!(cluster.values("n_val"), none(), "the writer's restart does not restore the key");
     cluster.set(1, "n_val", "4").unwrap();
-    cluster.run(1);
+    cluster.run(SECOND);
     assert_eq!(cluster.values("n_val"), one("4"));
 }
 
 #[test]
 fn member_without_the_store_reads_and_writes_shared_keys() {
-    let mut cluster = Cluster::of(|i| if i == 4 { legacy_node(4, 4, &Disk::new()) } else { kv_node(i, i.into(), &Disk::new()) });
+    let mut cluster = joined(|process| if process.index == 4 { legacy_node(process) } else { kv_node(process) });
     cluster.set(1, "n_val", "3").unwrap();
     cluster.set(4, "owner", "ops").unwrap();
-    cluster.run(5);
+    cluster.run(5 * SECOND);
     assert_eq!((cluster.values("n_val"), cluster.values("owner")), (one("3"), one("ops")));
-    let row = |cluster: &Cluster, i| cluster.0.site(i).kv().unwrap().get("state/bucket/owner").unwrap().is_some();
+    let row = |cluster: &Cluster<Full>, i| cluster.site(i).kv().unwrap().get("state/bucket/owner").unwrap().is_some();
     assert!((1..4).all(|i| row(&cluster, i)), "the old member's write is in the store");
     assert_eq!(cluster.remove(2, "owner"), Err(NotRemoved::Elsewhere { key: Key::shared("bucket", "owner"), writer: id(4) }));
     assert_eq!(cluster.remove(2, "n_val"), Ok(()), "the node that publishes the key withdraws it");
-    cluster.run(5);
+    cluster.run(5 * SECOND);
     assert_eq!(cluster.values("n_val"), none());
     cluster.set(2, "n_val", "4").unwrap();
-    cluster.restart(4, kv_node);
-    cluster.run(40);
+    cluster.rejoin(4, kv_node);
+    cluster.run(40 * SECOND);
     assert_eq!((cluster.values("n_val"), cluster.values("owner")), (one("4"), one("ops")));
     assert_eq!((1..=N).map(|i| cluster.published_count(i)).sum::<usize>(), 0, "all members now have the store");
 }
 
 #[test]
 fn late_legacy_member_receives_keys_of_dead_writers() {
-    let mut cluster = Cluster::of(|i| kv_node(i, i.into(), &Disk::new()));
-    cluster.0.kill(4);
+    let mut cluster = joined(kv_node);
+    cluster.kill(4);
     cluster.set(2, "n_val", "3").unwrap();
     cluster.set(3, "owner", "ops").unwrap();
-    cluster.run(1);
-    cluster.0.kill(2);
-    cluster.run(20);
-    cluster.0.restart(4, legacy_node(4, 9, &Disk::new()));
-    cluster.0.turn(4, |full, cx| full.join(cx, &[PeerId::contact(1)]));
-    cluster.run(10);
+    cluster.run(SECOND);
+    cluster.kill(2);
+    cluster.run(20 * SECOND);
+    cluster.restart(4, legacy_node(Process::at(4).session(9)));
+    cluster.join(4, &[1]);
+    cluster.run(10 * SECOND);
     assert_eq!((cluster.values("n_val"), cluster.values("owner")), (one("3"), one("ops")));
     assert_eq!(
-        (1..=3).filter(|i| cluster.0.is_up(*i)).map(|i| cluster.published_count(i)).sum::<usize>(),
+        (1..=3).filter(|i| cluster.is_up(*i)).map(|i| cluster.published_count(i)).sum::<usize>(),
         2,
         "each key has one publisher"
     );
@@ -199,88 +165,88 @@ fn late_legacy_member_receives_keys_of_dead_writers() {
 
 #[test]
 fn persisted_shared_keys_migrate_to_the_store() {
-    let mut cluster = Cluster::of(|i| legacy_node(i, i.into(), &Disk::new()));
+    let mut cluster = joined(legacy_node);
     cluster.set(2, "n_val", "3").unwrap();
-    cluster.run(5);
-    (1..=N).for_each(|i| cluster.0.kill(i));
-    cluster.restart(2, kv_node);
+    cluster.run(5 * SECOND);
+    cluster.kill_all();
+    cluster.rejoin(2, kv_node);
     assert_eq!(cluster.value(2, "n_val").as_deref(), Some("3"), "the value is visible immediately");
-    [1, 3, 4].into_iter().for_each(|i| cluster.restart(i, kv_node));
-    cluster.run(60);
+    [1, 3, 4].into_iter().for_each(|i| cluster.rejoin(i, kv_node));
+    cluster.run(60 * SECOND);
     assert_eq!((cluster.values("n_val"), cluster.published_count(2)), (one("3"), 0));
-    (1..=N).for_each(|i| cluster.0.kill(i));
-    (1..=N).for_each(|i| cluster.restart(i, kv_node));
-    cluster.run(5);
+    cluster.kill_all();
+    (1..=N).for_each(|i| cluster.rejoin(i, kv_node));
+    cluster.run(5 * SECOND);
     assert_eq!(cluster.values("n_val"), one("3"));
 }
 
 #[test]
 fn nodes_with_a_schema_hide_values_that_violate_it() {
-    let mut cluster = Cluster::of(|i| kv_node(i, i.into(), &Disk::new()));
+    let mut cluster = joined(kv_node);
     cluster.set(1, "n_val", "3").unwrap();
-    cluster.run(1);
+    cluster.run(SECOND);
     let schemas = BTreeMap::from([(Key::shared("bucket", "n_val"), Schema::Int { min: 1, max: 9, max_change_per_s: None })]);
-    let set = |cluster: &mut Cluster, i| {
+    let set = |cluster: &mut Cluster<Full>, i| {
         let schemas = schemas.clone();
-        cluster.0.turn(i, |full, cx| full.in_also(cx, |state, _| state.set_schemas(schemas)));
+        cluster.turn(i, |full, cx| full.in_also(cx, |state, _| state.set_schemas(schemas)));
     };
     [1, 2].into_iter().for_each(|i| set(&mut cluster, i));
     assert!(matches!(cluster.set(2, "n_val", "70"), Err(Refused::Schema { .. })));
     assert!(matches!(cluster.put(2, "state/bucket/n_val", "70"), Err(kv::Refused::Shared(_))));
     cluster.put(2, "state/bucket/n_val", "4").unwrap();
-    cluster.run(1);
+    cluster.run(SECOND);
     assert_eq!(cluster.values("n_val"), one("4"), "a write to the store changes the shared key");
     cluster.set(1, "n_val", "3").unwrap();
-    cluster.run(1);
+    cluster.run(SECOND);
     cluster.set(3, "n_val", "70").unwrap();
-    cluster.run(2);
+    cluster.run(2 * SECOND);
     assert_eq!([1, 2, 3, 4].map(|i| cluster.value(i, "n_val").unwrap()), ["3", "3", "70", "70"]);
     set(&mut cluster, 4);
-    let reset = cluster.0.turn(4, |full, cx| full.in_also(cx, |state, cx| state.reset(cx, "bucket"))).unwrap();
+    let reset = cluster.turn(4, |full, cx| full.in_also(cx, |state, cx| state.reset(cx, "bucket"))).unwrap();
     assert_eq!((reset, cluster.value(4, "n_val")), (Ok(1), None));
     cluster.set(4, "n_val", "5").unwrap();
-    cluster.run(2);
+    cluster.run(2 * SECOND);
     assert_eq!(cluster.values("n_val"), one("5"));
 }
 
 #[test]
 fn shared_keys_merge_after_a_partition() {
-    let mut cluster = Cluster::of(|i| kv_node(i, i.into(), &Disk::new()));
+    let mut cluster = joined(kv_node);
     let ours = |i: u32| i <= 2;
     for (a, b) in [(1, 3), (1, 4), (2, 3), (2, 4)] {
-        cluster.0.cut(a, b);
+        cluster.cut(a, b);
     }
     cluster.set(1, "n_val", "3").unwrap();
-    cluster.run(70);
+    cluster.run(70 * SECOND);
     cluster.set(3, "n_val", "5").unwrap();
     cluster.set(3, "owner", "ops").unwrap();
-    cluster.run(5);
+    cluster.run(5 * SECOND);
     assert!((1..=N).all(|i| cluster.value(i, "n_val").as_deref() == Some(if ours(i) { "3" } else { "5" })));
-    cluster.0.heal();
-    cluster.0.turn(1, |full, cx| full.join(cx, &[PeerId::contact(3)]));
-    cluster.run(10);
+    cluster.heal();
+    cluster.join(1, &[3]);
+    cluster.run(10 * SECOND);
     assert_eq!((cluster.values("n_val"), cluster.values("owner")), (one("5"), one("ops")));
 }
 
 /// Databases that were created independently do not merge, but their nodes still agree on shared keys.
 #[test]
 fn independently_created_databases_agree_on_shared_keys() {
-    let mut cluster = Cluster::of(|i| kv_node(i, i.into(), &Disk::new()));
-    cluster.0.kill(4);
-    (1..4).for_each(|i| cluster.0.cut(4, i));
+    let mut cluster = joined(kv_node);
+    cluster.kill(4);
+    (1..4).for_each(|i| cluster.cut(4, i));
     cluster.put(1, "a", "x").unwrap();
-    cluster.0.restart(4, kv_node(4, 77, &Disk::new()));
-    cluster.run(5);
+    cluster.restart(4, kv_node(Process::at(4).session(77)));
+    cluster.run(5 * SECOND);
     cluster.put(4, "a", "y").unwrap();
     cluster.set(4, "n_val", "9").unwrap();
-    cluster.run(70);
-    cluster.0.heal();
-    cluster.0.turn(4, |full, cx| full.join(cx, &[PeerId::contact(1)]));
-    cluster.run(15);
-    assert_eq!(cluster.0.site(4).kv().unwrap().conflicting_peers().count(), 3);
+    cluster.run(70 * SECOND);
+    cluster.heal();
+    cluster.join(4, &[1]);
+    cluster.run(15 * SECOND);
+    assert_eq!(cluster.site(4).kv().unwrap().conflicting_peers().count(), 3);
     assert_eq!(cluster.values("n_val"), one("9"));
     cluster.set(1, "n_val", "8").unwrap();
-    cluster.run(10);
+    cluster.run(10 * SECOND);
     assert_eq!(cluster.values("n_val"), one("8"));
 }
 
@@ -288,47 +254,44 @@ fn independently_created_databases_agree_on_shared_keys() {
 fn run_random_scenario(seed: u64) {
     let mut rng = Rng::seeded(seed);
     let mut has_kv = [true; N as usize].map(|_| rng.below(3) > 0);
-    let mut cluster = Cluster::of(|i| {
-        if has_kv[i as usize - 1] { kv_node(i, i.into(), &Disk::new()) } else { legacy_node(i, i.into(), &Disk::new()) }
-    });
+    let mut cluster = joined(|process| if has_kv[process.index as usize - 1] { kv_node(process) } else { legacy_node(process) });
     let keys = ["a", "b", "c"];
     let mut last: BTreeMap<&str, Option<String>> = BTreeMap::new();
     for step in 0..40 {
         let (i, key) = (1 + rng.below(N), keys[rng.below(3) as usize]);
         match rng.below(10) {
-            0 if cluster.0.is_up(i) => cluster.0.kill(i),
-            0 | 1 if !cluster.0.is_up(i) => {
+            0 if cluster.is_up(i) => cluster.kill(i),
+            0 | 1 if !cluster.is_up(i) => {
                 has_kv[i as usize - 1] |= rng.below(2) == 0;
-                cluster.restart(i, if has_kv[i as usize - 1] { kv_node } else { legacy_node });
+                cluster.rejoin(i, if has_kv[i as usize - 1] { kv_node } else { legacy_node });
             }
-            2 => cluster.0.cut(i, 1 + rng.below(N)),
-            3 => cluster.0.heal(),
-            4 | 5 if cluster.0.is_up(i) && has_kv[i as usize - 1] => {
+            2 => cluster.cut(i, 1 + rng.below(N)),
+            3 => cluster.heal(),
+            4 | 5 if cluster.is_up(i) && has_kv[i as usize - 1] => {
                 // A node that has not received the state of a member without the store cannot know which keys that member
                 // publishes.
-                let knows_all =
-                    cluster.0.site(i).state().unwrap().nodes().filter(|node| !node.1.is_blank()).count() == N as usize;
+                let knows_all = cluster.site(i).state().unwrap().nodes().filter(|node| !node.1.is_blank()).count() == N as usize;
                 if (knows_all || has_kv == [true; N as usize]) && cluster.remove(i, key).is_ok() {
                     last.insert(key, None);
                 }
             }
-            _ if cluster.0.is_up(i) => {
+            _ if cluster.is_up(i) => {
                 cluster.set(i, key, &step.to_string()).expect("the write is within the limits");
                 last.insert(key, Some(step.to_string()));
             }
             _ => {}
         }
-        cluster.0.run(Duration::from_millis(2_000 + u64::from(rng.below(8_000))));
+        cluster.run(Duration::from_millis(2_000 + u64::from(rng.below(8_000))));
     }
-    cluster.0.heal();
+    cluster.heal();
     for i in 1..=N {
-        if !cluster.0.is_up(i) {
-            cluster.restart(i, if has_kv[i as usize - 1] { kv_node } else { legacy_node });
+        if !cluster.is_up(i) {
+            cluster.rejoin(i, if has_kv[i as usize - 1] { kv_node } else { legacy_node });
         } else if i > 1 {
-            cluster.0.turn(i, |full, cx| full.join(cx, &[PeerId::contact(1)]));
+            cluster.join(i, &[1]);
         }
     }
-    cluster.run(90);
+    cluster.run(90 * SECOND);
     for (key, value) in last {
         assert_eq!(cluster.values(key), BTreeSet::from([value]), "{key}, seed {seed}, {has_kv:?}");
     }
@@ -345,13 +308,12 @@ fn last_write_wins_in_random_scenarios() {
 /// Programs built against earlier releases can run the store without endpoint state, and so cannot announce it.
 #[test]
 fn a_replica_without_endpoint_state_shares_the_database() {
-    let stateless = |site| {
-        let full = Full::full(1, CoreConfig::default(), history::Config::default(), record(site, 1), &Restored::default());
-        add_kv(full, &Disk::new())
-    };
-    let mut cluster = Cluster::of(|site| if site == N { stateless(site) } else { kv_node(site, 1, &Disk::new()) });
+    let mut cluster = joined(|process| {
+        let process = process.session(1);
+        if process.index == N { add_kv(process.full(), &process) } else { kv_node(process) }
+    });
     cluster.put(1, "a", "1").unwrap();
     cluster.put(N, "b", "1").unwrap();
-    cluster.run(1);
-    assert!((1..=N).all(|i| cluster.0.site(i).kv().unwrap().table().len() == 2));
+    cluster.run(SECOND);
+    assert!((1..=N).all(|i| cluster.site(i).kv().unwrap().table().len() == 2));
 }

@@ -1,14 +1,13 @@
 //! A simulated cluster whose nodes record everything that their application sees of queries.
 
-use bruit_node::{EncryptionConfig, KeyRing, Mode, Node, Settings};
-use bruit_proto::{Duration, NoPeers, PeerId, Peers, Record, StreamId, Tags, mix};
-use bruit_sim::{Links, ProcessStart, World, name};
+use crate::cluster::world::{self, Hosts};
+use crate::cluster::{MS, SECOND};
+use bruit_proto::{Duration, PeerId, Peers, StreamId};
+use bruit_sim::World;
+use bruit_stacks::Full;
 use bruit_stacks::beside::Mailbox;
 use bruit_stacks::query::{Answer, Listener, Outcome, Query, QueryId, Reply, Request, Started};
 use bruit_stacks::unicast::{DirectMessage, Undelivered};
-use bruit_stacks::{CoreConfig, Full, history};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 
 /// The resolution of all measured times.
@@ -59,19 +58,6 @@ impl Mailbox for Inbox {
     fn done(&mut self, _: StreamId, _: Result<(), Undelivered>) {}
 }
 
-fn node(birth: &ProcessStart<'_>, recorder: Option<Recorder>) -> Node<Full> {
-    let (seed, counter) = (birth.seed, AtomicU64::new(0));
-    let record = Arc::new(Record::new(&name(birth.node), seed, vec![birth.address], Tags::default()).unwrap());
-    let mut full = Full::full(seed, CoreConfig::default(), history::Config::default(), record.clone(), &birth.disk.restored());
-    full = full.with_mailbox(Box::new(Inbox));
-    if let Some(recorder) = recorder {
-        full = full.with_queries(Box::new(recorder));
-    }
-    let fresh = Arc::new(move || mix(seed ^ mix(1 + counter.fetch_add(1, Ordering::Relaxed))));
-    let encryption = EncryptionConfig { mode: Mode::Require, keys: KeyRing::generate([7; 32]), session: seed, fresh };
-    Node::new(Settings::new(record.id(), seed).encryption(encryption), full, Box::new(NoPeers))
-}
-
 pub(super) struct Cluster {
     pub(super) world: World<Full>,
     log: Receiver<(u32, Seen)>,
@@ -81,26 +67,23 @@ impl Cluster {
     /// Forms a cluster of `n` encrypted nodes. Those in `legacy` do not run queries.
     pub(super) fn new(n: u32, seed: u64, legacy: &'static [u32]) -> Cluster {
         let (sender, log) = channel();
-        let make = move |birth: ProcessStart<'_>| {
-            node(&birth, (!legacy.contains(&birth.node)).then(|| Recorder { node: birth.node, log: sender.clone() }))
-        };
-        let mut cluster = Cluster { world: World::new(n, seed, Links::default(), make), log };
-        (0..n).for_each(|i| cluster.start(i));
-        while (0..n).any(|i| cluster.world.protocol(i).swim().len() < n - 1) {
-            assert!(cluster.world.now() < Duration::from_secs(60), "the cluster does not form");
-            cluster.run(Duration::from_millis(100));
+        let mut world = Hosts::encrypted(n, seed).build(move |process| {
+            let full = process.full().with_mailbox(Box::new(Inbox));
+            let recorder = Recorder { node: process.index, log: sender.clone() };
+            if legacy.contains(&process.index) { full } else { full.with_queries(Box::new(recorder)) }
+        });
+        for i in 0..n {
+            world::start(&mut world, i);
         }
-        cluster
+        let has_formed = |world: &mut World<Full>| (0..n).all(|i| world.protocol(i).swim().len() >= n - 1);
+        world::until(&mut world, 100 * MS, 60 * SECOND, has_formed).expect("the cluster forms");
+        Cluster { world, log }
     }
 
     /// Starts a new process on host `i`, which joins through another running node.
     pub(super) fn start(&mut self, i: u32) {
         self.world.kill(i);
-        self.world.start(i);
-        if let Some(seed) = (0..self.world.len()).find(|seed| *seed != i && self.world.is_up(*seed)) {
-            let contact = self.world.contact(i, seed);
-            self.world.command(i, |full, cx| full.join(cx, &[contact]));
-        }
+        world::start(&mut self.world, i);
     }
 
     /// Advances virtual time, and returns what the applications have seen since the last call.
