@@ -121,6 +121,9 @@ pub mod lifecycle {
     pub use bruit_stacks::lifecycle::{Phase, Status, Wait};
 }
 
+// For the agent, which reads text files with the same decoder as the library. Not part of the stable API.
+#[doc(hidden)]
+pub use bruit_node::text;
 pub use bruit_node::{
     BadKeys, Counters, Direction, Group, KeyId, KeyRing, Mismatch, TAP_CAPACITY, Tally as EncryptionStats, Tapped,
     TransportCounters,

@@ -20,6 +20,7 @@ mod sessions;
 mod set;
 mod spanning_tree;
 mod targets;
+pub mod text;
 mod token_bucket;
 
 pub use backoff::{Backoff, Delay};

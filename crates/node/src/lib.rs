@@ -42,6 +42,8 @@ mod streams;
 mod tap;
 
 pub use address_book::{Directory, MAX_CONTACTS, MAX_PACKET_LIMITS, MAX_REPLY_ADDRESSES};
+#[doc(hidden)]
+pub use bruit_kit::text;
 /// The reason why two nodes cannot communicate.
 pub use bruit_wire::Mismatch;
 /// Encryption settings, keys and statistics.

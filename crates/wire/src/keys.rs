@@ -108,8 +108,8 @@ impl KeyRing {
         if keys.is_empty() { Err(BadKeys::Empty) } else { Ok(KeyRing(keys.into())) }
     }
 
-    /// Decodes and [parses](KeyRing::parse) the bytes of a key file, then zeroes them. The file may be UTF-8, or UTF-16 with a
-    /// byte order mark. Invalid characters are tolerated in comments.
+    /// Decodes and [parses](KeyRing::parse) the bytes of a key file, then zeroes them. The file may be UTF-8 or UTF-16, with
+    /// or without a byte order mark. Invalid characters are tolerated in comments.
     ///
     /// # Errors
     /// [`BadKeys`], as for [`parse`](KeyRing::parse).
@@ -117,20 +117,7 @@ impl KeyRing {
         let file = Zeroizing::new(file);
         // Allocate once, because reallocating would leave copies of the keys in memory. One input byte yields at most three.
         let mut text = Zeroizing::new(String::with_capacity(3 * file.len()));
-        let wide = match *file.as_slice() {
-            [0xFF, 0xFE, ..] => Some(u16::from_le_bytes as fn([u8; 2]) -> u16),
-            [0xFE, 0xFF, ..] => Some(u16::from_be_bytes as fn([u8; 2]) -> u16),
-            _ => None,
-        };
-        if let Some(unit) = wide {
-            let units = file.chunks_exact(2).map(|pair| unit([pair[0], pair[1]]));
-            text.extend(char::decode_utf16(units).map(|c| c.unwrap_or(char::REPLACEMENT_CHARACTER)));
-        } else {
-            for chunk in file.utf8_chunks() {
-                text.push_str(chunk.valid());
-                text.extend((!chunk.invalid().is_empty()).then_some(char::REPLACEMENT_CHARACTER));
-            }
-        }
+        text.extend(bruit_kit::text::chars(&file).map(|c| c.unwrap_or(char::REPLACEMENT_CHARACTER)));
         KeyRing::parse(&text)
     }
 
@@ -331,6 +318,7 @@ mod tests {
             ("a byte order mark", format!("\u{feff}{text}").into_bytes()),
             ("UTF-16", wide(u16::to_le_bytes)),
             ("UTF-16, big-endian", wide(u16::to_be_bytes)),
+            ("UTF-16 without a byte order mark", wide(u16::to_le_bytes).split_off(2)),
             ("Latin-1", latin),
             ("CR LF", text.replace('\n', "\r\n").into_bytes()),
             ("CR", text.replace('\n', "\r").into_bytes()),

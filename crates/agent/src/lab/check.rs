@@ -6,6 +6,7 @@ use crate::cli::{CheckOptions, Format, ReplayOptions};
 use crate::lab::sweep::{self, table};
 use crate::output::{self, progress};
 use anyhow::{Context, Result};
+use bruit::text::Text;
 use bruit_daemon::BAD_CONFIG;
 use bruit_lab::case::Case;
 use bruit_lab::check::{self, Failure, Report, Verdict};
@@ -157,6 +158,6 @@ pub(crate) fn replay(options: &ReplayOptions, format: Format) -> Result<ExitCode
 }
 
 fn read(file: &Path) -> Result<Case> {
-    let text = std::fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))?;
-    Case::parse(&text).map_err(|why| anyhow::anyhow!("{} is not a valid case file: {why}", file.display()))
+    let bytes = std::fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
+    Case::parse(&Text::read(&bytes).text).map_err(|why| anyhow::anyhow!("{} is not a valid case file: {why}", file.display()))
 }

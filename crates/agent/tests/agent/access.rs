@@ -2,6 +2,7 @@
 
 mod chain;
 mod client;
+mod encodings;
 mod reload;
 mod scopes;
 mod settings;

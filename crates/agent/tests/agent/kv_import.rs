@@ -39,7 +39,7 @@ fn expected() -> Vec<Value> {
 }
 
 /// Returns `text` in the encodings and line endings that editors and shells produce.
-fn encodings(text: &str) -> Vec<Vec<u8>> {
+pub(crate) fn encodings(text: &str) -> Vec<Vec<u8>> {
     let windows = format!("\u{feff}{}", text.replace('\n', "\r\n"));
     let utf16 = |text: &str, bytes: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(bytes).collect();
     vec![
@@ -49,6 +49,7 @@ fn encodings(text: &str) -> Vec<Vec<u8>> {
         utf16(&windows, u16::to_le_bytes),
         utf16(&windows, u16::to_be_bytes),
         utf16(text, u16::to_le_bytes),
+        utf16(text, u16::to_be_bytes),
     ]
 }
 

@@ -1,6 +1,7 @@
 //! Mutual TLS between the client and the nodes.
 
 use super::BindError;
+use bruit_kit::text::Text;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::verify_server_cert_signed_by_trust_anchor;
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
@@ -35,7 +36,8 @@ pub(super) struct Tls {
 impl Tls {
     pub(super) fn load(files: &TlsFiles) -> Result<Tls, BindError> {
         let chain = certificates(&files.cert)?;
-        let key = PrivateKeyDer::from_pem_file(&files.key).map_err(|e| pem_error(&files.key, "unencrypted private key", e))?;
+        let key = PrivateKeyDer::from_pem_slice(read(&files.key)?.as_bytes());
+        let key = key.map_err(|e| pem_error(&files.key, "unencrypted private key", e))?;
         let mut roots = RootCertStore::empty();
         for certificate in certificates(&files.ca)? {
             roots.add(certificate).map_err(|e| file_error(&files.ca, e))?;
@@ -71,9 +73,13 @@ pub(super) fn cause(error: &std::io::Error) -> Option<&Error> {
     error.get_ref()?.downcast_ref()
 }
 
+fn read(path: &Path) -> Result<String, BindError> {
+    Ok(Text::read(&std::fs::read(path).map_err(|error| file_error(path, error))?).text)
+}
+
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, BindError> {
-    CertificateDer::pem_file_iter(path)
-        .and_then(Iterator::collect::<Result<Vec<_>, _>>)
+    CertificateDer::pem_slice_iter(read(path)?.as_bytes())
+        .collect::<Result<Vec<_>, _>>()
         .and_then(|all| if all.is_empty() { Err(pem::Error::NoItemsFound) } else { Ok(all) })
         .map_err(|error| pem_error(path, "certificate", error))
 }
@@ -81,7 +87,6 @@ fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, BindError> 
 fn pem_error(path: &Path, what: &str, error: pem::Error) -> BindError {
     match error {
         pem::Error::NoItemsFound => file_error(path, format!("it has no {what} in PEM format; a keystore must be converted")),
-        pem::Error::Io(error) => file_error(path, error),
         error => file_error(path, error),
     }
 }

@@ -19,27 +19,9 @@ pub(super) enum Separator {
 
 /// Decodes UTF-8 or UTF-16, with or without a byte order mark.
 pub(super) fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, String> {
-    match bytes {
-        [0xff, 0xfe, rest @ ..] => decode_utf16(rest, u16::from_le_bytes).map(Cow::Owned),
-        [0xfe, 0xff, rest @ ..] => decode_utf16(rest, u16::from_be_bytes).map(Cow::Owned),
-        [1..=0x7f, 0, ..] => decode_utf16(bytes, u16::from_le_bytes).map(Cow::Owned),
-        [0, 1..=0x7f, ..] => decode_utf16(bytes, u16::from_be_bytes).map(Cow::Owned),
-        _ => str::from_utf8(bytes)
-            .map(Cow::Borrowed)
-            .map_err(|error| invalid_encoding(&String::from_utf8_lossy(&bytes[..error.valid_up_to()]))),
-    }
-}
-
-fn decode_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, String> {
-    let ((pairs, odd_byte), mut text) = (bytes.as_chunks(), String::new());
-    for decoded in char::decode_utf16(pairs.iter().copied().map(unit)) {
-        text.push(decoded.map_err(|_| invalid_encoding(&text))?);
-    }
-    if odd_byte.is_empty() { Ok(text) } else { Err(invalid_encoding(&text)) }
-}
-
-fn invalid_encoding(valid_prefix: &str) -> String {
-    format!("line {}: the text is neither UTF-8 nor UTF-16: save the file as UTF-8", all_lines(valid_prefix).count())
+    bruit_kit::text::decode(bytes).map_err(|valid_prefix| {
+        format!("line {}: the text is neither UTF-8 nor UTF-16: save the file as UTF-8", all_lines(&valid_prefix).count())
+    })
 }
 
 /// Splits at CRLF, LF or CR.

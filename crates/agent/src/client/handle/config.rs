@@ -4,6 +4,7 @@ use crate::cli::{EventFilter, HandleOptions, MAX_QUEUE, positive_duration};
 use crate::client::Failure;
 use crate::client::print::sanitize;
 use crate::client::process::program;
+use bruit::text::Text;
 use bruit_daemon::BAD_CONFIG;
 use serde::Deserialize;
 use std::collections::BTreeMap;
@@ -94,7 +95,10 @@ pub(super) fn handlers(options: &HandleOptions) -> Result<Vec<Handler>, Failure>
 }
 
 fn read_file(path: &Path, options: &HandleOptions) -> Result<Vec<Handler>, String> {
-    let text = std::fs::read_to_string(path).map_err(|error| error.to_string())?;
+    let Text { text, invalid_offsets } = Text::read(&std::fs::read(path).map_err(|error| error.to_string())?);
+    if !invalid_offsets.is_empty() {
+        return Err("the text is neither UTF-8 nor UTF-16: save the file as UTF-8".into());
+    }
     let file: HandlerFile = toml::from_str(&text).map_err(|error| error.to_string().trim_end().to_owned())?;
     match file.handlers.len() {
         0 => return Err("it defines no handler: add a table [handlers.NAME] with `filter` and `command`".into()),

@@ -7,6 +7,7 @@
 mod spreadsheet;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
+use bruit::text::{self, Text};
 use bruit_lab::sweep::{Row, Shard, Sweep};
 use bruit_lab::topology::LinkSummary;
 use serde::ser::Serializer;
@@ -95,24 +96,22 @@ impl Table {
     pub(super) fn parse(bytes: &[u8], path: &Path) -> Result<Table> {
         let table = decode(bytes).and_then(|text| {
             // After a power failure, a file can end in zeros.
-            let text = text.trim_start_matches('\u{feff}').trim_end_matches('\0');
+            let text = text.trim_end_matches('\0');
             if text.trim_start().starts_with('{') { parse_json_lines(text) } else { spreadsheet::parse(text) }
         });
         table.with_context(|| format!("{} is not a sweep file", path.display()))
     }
 }
 
-/// Decodes UTF-16 with a byte order mark, UTF-8, or else Latin-1. Only the user's own columns can be outside ASCII.
+/// Decodes UTF-8, UTF-16, or else Latin-1. Only the user's own columns can be outside ASCII.
 fn decode(bytes: &[u8]) -> Result<Cow<'_, str>> {
-    let utf16 = |unit: fn([u8; 2]) -> u16| {
-        String::from_utf16_lossy(&bytes.as_chunks().0.iter().copied().map(unit).collect::<Vec<_>>()).into()
-    };
-    Ok(match bytes {
-        [b'P', b'K', 3, 4, ..] | [0xd0, 0xcf, 0x11, 0xe0, ..] => bail!("it is a workbook or an archive: save it as CSV"),
-        [0xff, 0xfe, ..] => utf16(u16::from_le_bytes),
-        [0xfe, 0xff, ..] => utf16(u16::from_be_bytes),
-        _ => str::from_utf8(bytes).map_or_else(|_| bytes.iter().copied().map(char::from).collect(), Cow::Borrowed),
-    })
+    if matches!(bytes, [b'P', b'K', 3, 4, ..] | [0xd0, 0xcf, 0x11, 0xe0, ..]) {
+        bail!("it is a workbook or an archive: save it as CSV");
+    }
+    Ok(text::decode(bytes).unwrap_or_else(|_| match text::detect_utf16(bytes) {
+        Some(_) => Text::read(bytes).text.into(),
+        None => bytes.iter().copied().map(char::from).collect(),
+    }))
 }
 
 fn parse_json_lines(text: &str) -> Result<Table> {

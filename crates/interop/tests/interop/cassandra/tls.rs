@@ -61,6 +61,16 @@ async fn tls_in_only_one_direction_is_reported() {
 }
 
 #[tokio::test]
+async fn files_may_be_utf_16() {
+    let (_dir, files) = files();
+    for path in [&files.cert, &files.key, &files.ca] {
+        let text = std::fs::read_to_string(path).unwrap();
+        std::fs::write(path, text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>()).unwrap();
+    }
+    Client::bind(Config { tls: Some(files), ..Config::new("test") }, endpoint(1)).await.unwrap();
+}
+
+#[tokio::test]
 async fn unusable_files_are_named() {
     let ((dir, good), (_other_dir, other)) = (files(), files());
     for (files, cause) in [

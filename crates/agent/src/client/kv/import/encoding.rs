@@ -6,14 +6,12 @@ use std::io::{self, BufRead, BufReader, Cursor, ErrorKind, Read};
 pub(super) fn utf8(mut input: impl Read + 'static) -> io::Result<Box<dyn BufRead>> {
     let mut start = Vec::new();
     input.by_ref().take(4).read_to_end(&mut start)?;
-    let unit: Option<fn([u8; 2]) -> u16> = match start[..] {
+    let unit = match start[..] {
         [0xFF, 0xFE, 0, 0] | [0, 0, 0xFE, 0xFF] | [_, 0, 0, 0] | [0, 0, 0, _] => {
             return Err(invalid("it is UTF-32 or binary: save it as UTF-8"));
         }
         [0x1F, 0x8B, ..] => return Err(invalid("it is compressed: use `gzip -dc FILE | bruit kv import -`")),
-        [0xFF, 0xFE, ..] | [_, 0, ..] => Some(u16::from_le_bytes),
-        [0xFE, 0xFF, ..] | [0, _, ..] => Some(u16::from_be_bytes),
-        _ => None,
+        _ => bruit::text::detect_utf16(&start),
     };
     let input = BufReader::with_capacity(64 << 10, Cursor::new(start).chain(input));
     Ok(match unit {
