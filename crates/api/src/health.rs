@@ -34,41 +34,68 @@ pub struct Health {
     pub database: Option<String>,
 }
 
-/// The checks that an agent of this version runs.
-#[cfg(test)]
-#[derive(Serialize, schemars::JsonSchema)]
-#[schemars(inline)]
-struct Checks {
+/// Declares [`HealthCheck`], and the struct from which the OpenAPI document describes [`Health::checks`].
+macro_rules! checks {
+    ($(#[doc = $doc:literal] $(#[$attribute:meta])* $variant:ident => $name:ident: $result:ty,)+) => {
+        /// A health check of the agent.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum HealthCheck {
+            $(#[doc = $doc] $variant,)+
+        }
+
+        impl HealthCheck {
+            /// All checks. Some run only with certain settings.
+            pub const ALL: &[HealthCheck] = &[$(HealthCheck::$variant),+];
+
+            /// Returns the name under which the check is reported.
+            pub fn name(self) -> &'static str {
+                match self {
+                    $(HealthCheck::$variant => stringify!($name),)+
+                }
+            }
+        }
+
+        /// The checks that an agent of this version runs.
+        #[cfg(test)]
+        #[derive(Serialize, schemars::JsonSchema)]
+        #[schemars(inline)]
+        struct Checks {
+            $(#[doc = $doc] $(#[$attribute])* $name: $result,)+
+        }
+    };
+}
+
+checks! {
     /// The agent is not leaving.
-    running: bool,
+    Running => running: bool,
     /// The agent has found its cluster, or has formed a new one.
-    joined: bool,
+    Joined => joined: bool,
     /// The agent is still in contact with the cluster.
-    connected: bool,
+    Connected => connected: bool,
     /// The agent has a list of services. Not with partial membership.
     #[serde(skip_serializing_if = "Option::is_none")]
-    catalog: Option<bool>,
+    Catalog => catalog: Option<bool>,
     /// The agent's ring has all members. Only on members of the ring.
     #[serde(skip_serializing_if = "Option::is_none")]
-    ring: Option<bool>,
+    Ring => ring: Option<bool>,
     /// The local health score is 0.
-    punctual: bool,
+    Punctual => punctual: bool,
     /// UDP, TCP and the advertised address work.
-    reachable: bool,
+    Reachable => reachable: bool,
     /// The first check of each service has ended since the start. Only on agents that have services.
     #[serde(skip_serializing_if = "Option::is_none")]
-    services: Option<bool>,
+    Services => services: Option<bool>,
     /// The key-value store uses less than 90 % of its limit.
-    space: bool,
+    Space => space: bool,
     /// The data directory can be written.
-    stored: bool,
+    Stored => stored: bool,
     /// No member has an independently created database.
-    united: bool,
+    United => united: bool,
     /// The program at `upstream` accepts connections. Only on agents that forward.
     #[serde(skip_serializing_if = "Option::is_none")]
-    upstream: Option<bool>,
+    Upstream => upstream: Option<bool>,
     /// The key-value store has a complete copy and has caught up after its start.
-    whole: bool,
+    Whole => whole: bool,
 }
 
 /// The query of `/readyz`.

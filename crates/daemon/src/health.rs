@@ -3,6 +3,7 @@
 use crate::agent::{Agent, Phase};
 use crate::features::FEATURES;
 use bruit::{Stopped, lifecycle};
+use bruit_api::health::HealthCheck;
 use std::collections::BTreeMap;
 
 /// The result of all checks.
@@ -45,7 +46,7 @@ impl Health {
         }
         let is_leaving = health.is_leaving || health.phase.is_departing() || *agent.phase.borrow() != Phase::Running;
         health.is_leaving = is_leaving;
-        health.require("running", is_leaving.then(|| "the agent is leaving".into()));
+        health.require(HealthCheck::Running, is_leaving.then(|| "the agent is leaving".into()));
         Ok(health)
     }
 
@@ -55,14 +56,14 @@ impl Health {
     }
 
     /// Adds a check that does not affect readiness.
-    pub(super) fn report(&mut self, name: &'static str, problem: Option<String>) {
-        self.checks.insert(name, problem);
+    pub(super) fn report(&mut self, check: HealthCheck, problem: Option<String>) {
+        self.checks.insert(check.name(), problem);
     }
 
     /// Adds a check that must pass for the agent to be ready.
-    pub(super) fn require(&mut self, name: &'static str, problem: Option<String>) {
+    pub(super) fn require(&mut self, check: HealthCheck, problem: Option<String>) {
         self.ready &= problem.is_none();
-        self.report(name, problem);
+        self.report(check, problem);
     }
 
     /// Returns each check's name and whether it passes.

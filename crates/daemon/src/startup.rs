@@ -8,7 +8,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{any, get};
 use bruit::Starting;
 use bruit_api::access::Requirement;
-use bruit_http::{AccessControl, Problem, STARTING, guarded};
+use bruit_http::{AccessControl, Problem, ProblemCode, guarded};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::Runtime;
@@ -29,7 +29,7 @@ type Started = watch::Receiver<Option<Router>>;
 /// Returns a router that handles health probes itself until the agent's routes are sent, and then delegates every request to
 /// them. Other requests wait for the routes, so a client that connects early gets the same response as one that connects later.
 pub(super) fn router(access: &Arc<AccessControl>) -> (Router, watch::Sender<Option<Router>>) {
-    let starting = async || Problem::new(StatusCode::SERVICE_UNAVAILABLE, STARTING, LOADING);
+    let starting = async || Problem::new(StatusCode::SERVICE_UNAVAILABLE, ProblemCode::Starting, LOADING);
     let loading = guarded(probes().route("/{*path}", any(starting)).route("/", any(starting)));
     delegate(access.protect(loading, |_, _| Some(Requirement::Public)), REQUEST_WAIT)
 }
@@ -38,7 +38,7 @@ pub(super) fn router(access: &Arc<AccessControl>) -> (Router, watch::Sender<Opti
 pub(super) fn probes() -> Router {
     Router::new()
         .route("/livez", get(async || "ok\n"))
-        .route("/readyz", get(async || Problem::new(StatusCode::SERVICE_UNAVAILABLE, "not-ready", LOADING)))
+        .route("/readyz", get(async || Problem::new(StatusCode::SERVICE_UNAVAILABLE, ProblemCode::NotReady, LOADING)))
 }
 
 /// Returns a router that delegates to the routes that are sent. A request that has waited `wait` for them goes to `loading`.

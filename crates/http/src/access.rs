@@ -1,7 +1,7 @@
 //! Checks the token and the scope of each request that arrives over TCP, and checks them again whenever the tokens change.
 
 use super::caller::Caller;
-use super::problem::{Problem, TLS_REQUIRED};
+use super::problem::Problem;
 use super::token::{Token, TokenHash};
 use axum::body::Body;
 use axum::extract::{MatchedPath, Request, State};
@@ -10,6 +10,7 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Router};
 use bruit_api::access::{Requirement, STREAM_DENIED, Scope};
+use bruit_api::problem::ProblemCode;
 use hyper::body::{Body as _, Bytes, Frame};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -147,7 +148,7 @@ impl Attempt {
             (None, _, Some(route)) => {
                 let detail =
                     format!("no token may use {} {}, for which this agent declares no scope", self.method, route.as_str());
-                Err(Problem::new(StatusCode::FORBIDDEN, "denied", detail))
+                Err(Problem::new(StatusCode::FORBIDDEN, ProblemCode::Denied, detail))
             }
         }
     }
@@ -164,10 +165,10 @@ impl Attempt {
             Some(_) => {
                 let detail = "tokens are refused over plaintext beyond loopback: replace this token, which may have been read in \
                               transit, and give the agent a certificate with tls_cert and tls_key";
-                return Problem::new(StatusCode::FORBIDDEN, TLS_REQUIRED, detail);
+                return Problem::new(StatusCode::FORBIDDEN, ProblemCode::TlsRequired, detail);
             }
         };
-        Problem::new(StatusCode::UNAUTHORIZED, "unauthenticated", detail)
+        Problem::new(StatusCode::UNAUTHORIZED, ProblemCode::Unauthenticated, detail)
     }
 
     /// Completes when a change of the tokens disallows the request, for which `admitted` was identified.

@@ -4,6 +4,7 @@ use super::problem::{Problem, abridge};
 use super::token::Token;
 use axum::http::{Method, StatusCode, header, request::Parts};
 use bruit_api::access::Scope;
+use bruit_api::problem::ProblemCode;
 use std::fmt;
 use std::fs::Metadata;
 use std::net::{IpAddr, SocketAddr};
@@ -93,7 +94,7 @@ impl Caller {
         let held: Vec<String> = self.scopes().into_iter().flatten().map(|scope| format!("`{scope}`")).collect();
         let (who, needed, held) = (self.identity(), scope.to_string(), held.join(", "));
         let detail = format!("{who} lacks the scope `{}`; it has {}", abridge(&needed).escape_debug(), abridge(&held));
-        Err(Problem::new(StatusCode::FORBIDDEN, "missing-scope", detail))
+        Err(Problem::new(StatusCode::FORBIDDEN, ProblemCode::MissingScope, detail))
     }
 
     /// Checks that the caller may write the key `key`, or all keys that start with it.
@@ -109,7 +110,7 @@ impl Caller {
         if matches!(self, Caller::Network { loopback: false, .. }) && !is_read(method) {
             let detail =
                 "the API is read-only on a non-loopback address; use the control socket to make changes, or configure tokens";
-            return Err(Problem::new(StatusCode::FORBIDDEN, "read-only", detail));
+            return Err(Problem::new(StatusCode::FORBIDDEN, ProblemCode::ReadOnly, detail));
         }
         Ok(())
     }
@@ -118,11 +119,11 @@ impl Caller {
     pub(super) fn authorize(&self, request: &Parts) -> Result<(), Problem> {
         self.check_method(&request.method)?;
         let is_foreign_write = |schemes: &[&str]| !is_read(&request.method) && is_cross_origin(request, schemes);
-        let foreign_page = |detail| Err(Problem::new(StatusCode::FORBIDDEN, "foreign-page", detail));
+        let foreign_page = |detail| Err(Problem::new(StatusCode::FORBIDDEN, ProblemCode::ForeignPage, detail));
         match self {
             Caller::Process { trusted: false, user, .. } => {
                 let detail = format!("user {user} is not allowed to use this agent's control socket");
-                Err(Problem::new(StatusCode::FORBIDDEN, "denied", detail))
+                Err(Problem::new(StatusCode::FORBIDDEN, ProblemCode::Denied, detail))
             }
             // A web page from another origin must not modify this agent (CSRF), or read from it through DNS rebinding.
             Caller::Network { loopback: true, tls, .. }

@@ -6,6 +6,7 @@ use axum::extract::FromRequestParts;
 use axum::extract::rejection::BytesRejection;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
+use bruit_api::problem::ProblemCode;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
@@ -46,7 +47,7 @@ pub fn body_json<'a, T: Deserialize<'a>>(body: &'a Body) -> Result<T, Problem> {
 /// Returns the raw bytes of a request body.
 pub fn body_bytes(body: &Body) -> Result<&Bytes, Problem> {
     body.as_ref().map_err(|e| match e.status() {
-        StatusCode::PAYLOAD_TOO_LARGE => Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "too-large", e.body_text()),
+        StatusCode::PAYLOAD_TOO_LARGE => Problem::new(StatusCode::PAYLOAD_TOO_LARGE, ProblemCode::TooLarge, e.body_text()),
         _ => Problem::bad_request(e.body_text()),
     })
 }

@@ -3,6 +3,7 @@
 use crate::Problem;
 use axum::http::{HeaderName, StatusCode, header};
 use axum::response::IntoResponse;
+use bruit_api::problem::ProblemCode;
 
 /// A set of embedded files, as pairs of name and contents.
 pub struct Files(pub &'static [(&'static str, &'static str)]);
@@ -23,7 +24,7 @@ impl Files {
     /// Returns a 404 problem if there is no such file.
     pub fn get(&self, name: &str) -> Result<impl IntoResponse + use<>, Problem> {
         let found = self.0.iter().find(|file| file.0 == name);
-        let missing = || Problem::new(StatusCode::NOT_FOUND, "no-such-route", format!("file {name} not found"));
+        let missing = || Problem::new(StatusCode::NOT_FOUND, ProblemCode::NoSuchRoute, format!("file {name} not found"));
         let (_, text) = *found.ok_or_else(missing)?;
         let content_type = match name.rsplit('.').next() {
             Some("html") => "text/html; charset=utf-8",

@@ -15,12 +15,13 @@ mod tls;
 mod token;
 
 pub use access::AccessControl;
+pub use bruit_api::problem::ProblemCode;
 pub use caller::Caller;
 pub use connection_limit::{ConnectionLimit, Permit, RequestGuard};
 pub use descriptors::{connections, raise_descriptors};
 pub use extract::{Body, Path, Query, body_bytes, body_json};
 pub use files::Files;
-pub use problem::{JsonResult, NOT_SAFE, Problem, STARTING, abridge};
+pub use problem::{JsonResult, Problem, abridge};
 pub use router::{MAX_BODY, Routes, guarded, router};
 pub use server::{Listener, SHUTDOWN_GRACE_PERIOD, Server};
 pub use tls::{BadCertificate, Certificate, Intermediate, crypto_provider, pem_certificates, validity};

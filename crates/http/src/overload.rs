@@ -5,6 +5,7 @@ use super::server::Io;
 use axum::body::{Body, to_bytes};
 use axum::http::{Request, StatusCode, header};
 use axum::response::IntoResponse;
+use bruit_api::problem::ProblemCode;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -37,7 +38,7 @@ impl Refusals {
                 _ = timeout(REQUEST_TIMEOUT / 2, to_bytes(Body::new(request.into_body()), MAX_READ)).await;
             }
             let detail = "all connections of this forwarder are in use; retry later, or raise `forward_connections`";
-            let problem = Problem::new(StatusCode::SERVICE_UNAVAILABLE, "busy", detail);
+            let problem = Problem::new(StatusCode::SERVICE_UNAVAILABLE, ProblemCode::Busy, detail);
             Ok::<_, Infallible>(([(header::RETRY_AFTER, "1")], problem).into_response())
         });
         let connection =

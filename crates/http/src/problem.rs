@@ -7,22 +7,6 @@ use bruit::{CallError, JoinError, Stopped};
 use bruit_api::problem::{ProblemCode, ProblemDetails, SettingError};
 use std::borrow::Cow;
 
-/// The problem code for invalid settings. CLI clients exit with 78.
-const BAD_SETTINGS: &str = "bad-config";
-
-/// The problem code for a node that does not yet have a complete copy of the key-value store.
-const NOT_WHOLE: &str = "not-whole";
-/// The problem code for data that was written locally but not acknowledged by enough replicas in time.
-pub const NOT_SAFE: &str = "not-safe";
-
-/// The problem code for an agent that is still loading its data directory.
-pub const STARTING: &str = "starting";
-
-/// The problem code for plain HTTP where TLS is needed.
-pub(super) const TLS_REQUIRED: &str = "tls-required";
-
-const REFUSED_NUMBER: &str = "refused-number";
-
 /// The number of characters that [`abridge`] keeps at each end of a text.
 const ABRIDGE_KEEP_CHARS: usize = 200;
 
@@ -41,7 +25,7 @@ pub type JsonResult<T> = Result<axum::Json<T>, Problem>;
 #[derive(Debug)]
 pub struct Problem {
     status: StatusCode,
-    code: &'static str,
+    code: ProblemCode,
     detail: String,
     deleted: Option<usize>,
     errors: Option<Vec<SettingError>>,
@@ -49,7 +33,7 @@ pub struct Problem {
 
 impl Problem {
     /// Creates a problem with a machine-readable `code` and a human-readable `detail`.
-    pub fn new(status: StatusCode, code: &'static str, detail: impl Into<String>) -> Problem {
+    pub fn new(status: StatusCode, code: ProblemCode, detail: impl Into<String>) -> Problem {
         Problem { status, code, detail: detail.into(), deleted: None, errors: None }
     }
 
@@ -60,12 +44,12 @@ impl Problem {
 
     /// Creates a 400 problem for a malformed request.
     pub fn bad_request(detail: impl Into<String>) -> Problem {
-        Problem::new(StatusCode::BAD_REQUEST, "bad-request", detail)
+        Problem::new(StatusCode::BAD_REQUEST, ProblemCode::BadRequest, detail)
     }
 
     /// Creates a problem for an invalid gauge value.
     pub fn refused_number(detail: impl Into<String>) -> Problem {
-        Problem::new(StatusCode::CONFLICT, REFUSED_NUMBER, detail)
+        Problem::new(StatusCode::CONFLICT, ProblemCode::RefusedNumber, detail)
     }
 
     /// Prefixes the detail with `subject`.
@@ -81,46 +65,49 @@ impl Problem {
 
     /// Creates a problem for invalid settings. `errors` lists the individual errors.
     pub fn bad_settings(detail: String, errors: Vec<SettingError>) -> Problem {
-        Problem { errors: Some(errors), ..Problem::new(StatusCode::UNPROCESSABLE_ENTITY, BAD_SETTINGS, detail) }
+        Problem { errors: Some(errors), ..Problem::new(StatusCode::UNPROCESSABLE_ENTITY, ProblemCode::BadConfig, detail) }
     }
 
     /// Creates a 404 problem for an unknown member name.
     pub fn unknown_member(name: &str) -> Problem {
-        Problem::new(StatusCode::NOT_FOUND, "unknown-member", format!("member {name:?} not found"))
+        Problem::new(StatusCode::NOT_FOUND, ProblemCode::UnknownMember, format!("member {name:?} not found"))
     }
 }
 
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
         let Problem { status, code, detail, deleted, errors } = self;
-        let (uri, title) = (format!("urn:bruit:problem:{code}"), code.replace('-', " "));
-        let body = ProblemDetails { uri, title, status: status.as_u16(), code: code.into(), detail, deleted, errors };
+        let uri = format!("urn:bruit:problem:{code}");
+        let title = code.as_str().replace('-', " ");
+        let body = ProblemDetails { uri, title, status: status.as_u16(), code: code.clone(), detail, deleted, errors };
         let kind = HeaderValue::from_static("application/problem+json");
         let mut response = (status, [(header::CONTENT_TYPE, kind)], axum::Json(body)).into_response();
-        response.extensions_mut().insert(ProblemCode::from(code));
-        if status == StatusCode::TOO_MANY_REQUESTS || [NOT_WHOLE, STARTING].contains(&code) {
+        if status == StatusCode::TOO_MANY_REQUESTS || matches!(code, ProblemCode::NotWhole | ProblemCode::Starting) {
             response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
         }
         if status == StatusCode::UNAUTHORIZED {
             response.headers_mut().insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer realm=\"bruit\""));
         }
+        response.extensions_mut().insert(code);
         response
     }
 }
 
 impl From<Stopped> for Problem {
     fn from(stopped: Stopped) -> Problem {
-        Problem::new(StatusCode::SERVICE_UNAVAILABLE, "stopped", stopped.to_string())
+        Problem::new(StatusCode::SERVICE_UNAVAILABLE, ProblemCode::Stopped, stopped.to_string())
     }
 }
 
 impl From<JoinError> for Problem {
     fn from(error: JoinError) -> Problem {
         match &error {
-            JoinError::Resolve { .. } => Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "unresolved-seed", error.to_string()),
-            JoinError::NameTaken { .. } => Problem::new(StatusCode::CONFLICT, "name-taken", error.to_string()),
+            JoinError::Resolve { .. } => {
+                Problem::new(StatusCode::UNPROCESSABLE_ENTITY, ProblemCode::UnresolvedSeed, error.to_string())
+            }
+            JoinError::NameTaken { .. } => Problem::new(StatusCode::CONFLICT, ProblemCode::NameTaken, error.to_string()),
             JoinError::Stopped(stopped) => (*stopped).into(),
-            _ => Problem::new(StatusCode::BAD_GATEWAY, "no-seed-answered", error.to_string()),
+            _ => Problem::new(StatusCode::BAD_GATEWAY, ProblemCode::NoSeedAnswered, error.to_string()),
         }
     }
 }
@@ -128,44 +115,44 @@ impl From<JoinError> for Problem {
 impl From<CallError> for Problem {
     fn from(error: CallError) -> Problem {
         let (status, code) = match &error {
-            CallError::NoCluster(_) => (StatusCode::SERVICE_UNAVAILABLE, "not-synced"),
-            CallError::Partial(_) => (StatusCode::CONFLICT, "needs-all-members"),
-            CallError::Membership(swim::Refused::Unknown(_)) => (StatusCode::NOT_FOUND, "unknown-member"),
-            CallError::Membership(swim::Refused::Busy) => (StatusCode::TOO_MANY_REQUESTS, "busy"),
-            CallError::Membership(swim::Refused::Leaving) => (StatusCode::CONFLICT, "leaving"),
-            CallError::State(state::Refused::Schema { .. }) => (StatusCode::CONFLICT, "against-schema"),
-            CallError::State(state::Refused::Namespace(_)) => (StatusCode::NOT_FOUND, "unknown-namespace"),
-            CallError::State(state::Refused::Rebuilding(_)) => (StatusCode::CONFLICT, "rebuilding"),
+            CallError::NoCluster(_) => (StatusCode::SERVICE_UNAVAILABLE, ProblemCode::NotSynced),
+            CallError::Partial(_) => (StatusCode::CONFLICT, ProblemCode::NeedsAllMembers),
+            CallError::Membership(swim::Refused::Unknown(_)) => (StatusCode::NOT_FOUND, ProblemCode::UnknownMember),
+            CallError::Membership(swim::Refused::Busy) => (StatusCode::TOO_MANY_REQUESTS, ProblemCode::Busy),
+            CallError::Membership(swim::Refused::Leaving) => (StatusCode::CONFLICT, ProblemCode::Leaving),
+            CallError::State(state::Refused::Schema { .. }) => (StatusCode::CONFLICT, ProblemCode::AgainstSchema),
+            CallError::State(state::Refused::Namespace(_)) => (StatusCode::NOT_FOUND, ProblemCode::UnknownNamespace),
+            CallError::State(state::Refused::Rebuilding(_)) => (StatusCode::CONFLICT, ProblemCode::Rebuilding),
             CallError::NoNumber { .. } | CallError::Aggregate(aggregate::Refused::Unknown(_)) => {
-                (StatusCode::NOT_FOUND, "unknown-number")
+                (StatusCode::NOT_FOUND, ProblemCode::UnknownNumber)
             }
-            CallError::Aggregate(aggregate::Refused::Breach(_)) => (StatusCode::CONFLICT, "against-schema"),
-            CallError::Aggregate(aggregate::Refused::Busy) => (StatusCode::TOO_MANY_REQUESTS, "busy"),
-            CallError::Aggregate(_) => (StatusCode::CONFLICT, REFUSED_NUMBER),
+            CallError::Aggregate(aggregate::Refused::Breach(_)) => (StatusCode::CONFLICT, ProblemCode::AgainstSchema),
+            CallError::Aggregate(aggregate::Refused::Busy) => (StatusCode::TOO_MANY_REQUESTS, ProblemCode::Busy),
+            CallError::Aggregate(_) => (StatusCode::CONFLICT, ProblemCode::RefusedNumber),
             CallError::Kv(refused) => match refused {
-                kv::Refused::Unknown(_) => (StatusCode::NOT_FOUND, "unknown-key"),
-                kv::Refused::Changed(..) => (StatusCode::PRECONDITION_FAILED, "changed"),
-                kv::Refused::TooLarge(_) => (StatusCode::PAYLOAD_TOO_LARGE, "too-large"),
-                kv::Refused::Busy => (StatusCode::TOO_MANY_REQUESTS, "busy"),
-                kv::Refused::NotWhole => (StatusCode::SERVICE_UNAVAILABLE, NOT_WHOLE),
-                kv::Refused::Full(_) => (StatusCode::INSUFFICIENT_STORAGE, "full"),
-                kv::Refused::Disk => (StatusCode::INSUFFICIENT_STORAGE, "disk-failing"),
-                _ => (StatusCode::UNPROCESSABLE_ENTITY, "out-of-bounds"),
+                kv::Refused::Unknown(_) => (StatusCode::NOT_FOUND, ProblemCode::UnknownKey),
+                kv::Refused::Changed(..) => (StatusCode::PRECONDITION_FAILED, ProblemCode::Changed),
+                kv::Refused::TooLarge(_) => (StatusCode::PAYLOAD_TOO_LARGE, ProblemCode::TooLarge),
+                kv::Refused::Busy => (StatusCode::TOO_MANY_REQUESTS, ProblemCode::Busy),
+                kv::Refused::NotWhole => (StatusCode::SERVICE_UNAVAILABLE, ProblemCode::NotWhole),
+                kv::Refused::Full(_) => (StatusCode::INSUFFICIENT_STORAGE, ProblemCode::Full),
+                kv::Refused::Disk => (StatusCode::INSUFFICIENT_STORAGE, ProblemCode::DiskFailing),
+                _ => (StatusCode::UNPROCESSABLE_ENTITY, ProblemCode::OutOfBounds),
             },
-            CallError::Unowned(_) => (StatusCode::NOT_FOUND, "no-owner"),
-            CallError::NotInRing(_) => (StatusCode::NOT_FOUND, "unknown-member"),
-            CallError::Undelivered(_) => (StatusCode::GATEWAY_TIMEOUT, "timeout"),
-            CallError::NoRing => (StatusCode::CONFLICT, "no-ring"),
-            CallError::NotSafe { .. } => (StatusCode::GATEWAY_TIMEOUT, NOT_SAFE),
-            CallError::NotHandedOver { .. } => (StatusCode::GATEWAY_TIMEOUT, NOT_SAFE),
-            CallError::TooManyEvents => (StatusCode::TOO_MANY_REQUESTS, "too-many-events"),
-            CallError::NotRemoved(state::NotRemoved::Unknown(_)) => (StatusCode::NOT_FOUND, "unknown-key"),
-            CallError::NotRemoved(state::NotRemoved::Stopped) => (StatusCode::SERVICE_UNAVAILABLE, "stopped"),
-            CallError::ReservedKey(_) => (StatusCode::CONFLICT, "reserved-key"),
-            CallError::NotRemoved(_) => (StatusCode::CONFLICT, "written-elsewhere"),
-            CallError::Event(events::Refused::Joining) => (StatusCode::SERVICE_UNAVAILABLE, "joining"),
-            CallError::Stopped(_) => (StatusCode::SERVICE_UNAVAILABLE, "stopped"),
-            _ => (StatusCode::UNPROCESSABLE_ENTITY, "out-of-bounds"),
+            CallError::Unowned(_) => (StatusCode::NOT_FOUND, ProblemCode::NoOwner),
+            CallError::NotInRing(_) => (StatusCode::NOT_FOUND, ProblemCode::UnknownMember),
+            CallError::Undelivered(_) => (StatusCode::GATEWAY_TIMEOUT, ProblemCode::Timeout),
+            CallError::NoRing => (StatusCode::CONFLICT, ProblemCode::NoRing),
+            CallError::NotSafe { .. } => (StatusCode::GATEWAY_TIMEOUT, ProblemCode::NotSafe),
+            CallError::NotHandedOver { .. } => (StatusCode::GATEWAY_TIMEOUT, ProblemCode::NotSafe),
+            CallError::TooManyEvents => (StatusCode::TOO_MANY_REQUESTS, ProblemCode::TooManyEvents),
+            CallError::NotRemoved(state::NotRemoved::Unknown(_)) => (StatusCode::NOT_FOUND, ProblemCode::UnknownKey),
+            CallError::NotRemoved(state::NotRemoved::Stopped) => (StatusCode::SERVICE_UNAVAILABLE, ProblemCode::Stopped),
+            CallError::ReservedKey(_) => (StatusCode::CONFLICT, ProblemCode::ReservedKey),
+            CallError::NotRemoved(_) => (StatusCode::CONFLICT, ProblemCode::WrittenElsewhere),
+            CallError::Event(events::Refused::Joining) => (StatusCode::SERVICE_UNAVAILABLE, ProblemCode::Joining),
+            CallError::Stopped(_) => (StatusCode::SERVICE_UNAVAILABLE, ProblemCode::Stopped),
+            _ => (StatusCode::UNPROCESSABLE_ENTITY, ProblemCode::OutOfBounds),
         };
         let remedy = match error {
             CallError::Event(events::Refused::Payload { size, .. }) if size <= events::UserEvent::MAX_PAYLOAD => {

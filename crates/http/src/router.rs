@@ -8,6 +8,7 @@ use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse, Response};
 use axum::routing::MethodRouter;
 use axum::{Extension, Router};
+use bruit_api::problem::ProblemCode;
 use std::time::Duration;
 use tokio::time::timeout;
 use tracing::info;
@@ -30,9 +31,9 @@ pub fn router<S: Clone + Send + Sync + 'static>(routes: Routes<S>, state: S) -> 
 /// Adds the common middleware to `router`: access control, a body size limit and a response timeout.
 pub fn guarded(router: Router) -> Router {
     router
-        .fallback(|| async { Problem::new(StatusCode::NOT_FOUND, "no-such-route", "no route matches this path") })
+        .fallback(|| async { Problem::new(StatusCode::NOT_FOUND, ProblemCode::NoSuchRoute, "no route matches this path") })
         .method_not_allowed_fallback(|| async {
-            Problem::new(StatusCode::METHOD_NOT_ALLOWED, "wrong-method", "method not allowed for this path")
+            Problem::new(StatusCode::METHOD_NOT_ALLOWED, ProblemCode::WrongMethod, "method not allowed for this path")
         })
         .layer(DefaultBodyLimit::max(MAX_BODY))
         .layer(from_fn(enforce_timeout))
@@ -57,7 +58,7 @@ async fn enforce_timeout(request: Request, next: Next) -> Response {
 
 /// Returns 504 rather than 408, because the request arrived in time (RFC 9110 section 15.5.9) and need not be resent.
 fn timeout_problem() -> Problem {
-    Problem::new(StatusCode::GATEWAY_TIMEOUT, "timeout", format!("request timed out after {RESPONSE_TIMEOUT:?}"))
+    Problem::new(StatusCode::GATEWAY_TIMEOUT, ProblemCode::Timeout, format!("request timed out after {RESPONSE_TIMEOUT:?}"))
 }
 
 #[cfg(test)]

@@ -1,9 +1,10 @@
 //! The server's side of TLS.
 
-use super::problem::{Problem, TLS_REQUIRED};
+use super::problem::Problem;
 use super::server::Io;
 use axum::Router;
 use axum::http::StatusCode;
+use bruit_api::problem::ProblemCode;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -187,5 +188,6 @@ impl fmt::Debug for Certificate {
 
 /// Returns the router for a client that sends plain HTTP to a TLS port.
 pub(super) fn plaintext_refusal() -> Router {
-    Router::new().fallback(async || Problem::new(StatusCode::BAD_REQUEST, TLS_REQUIRED, "this port serves TLS: use https://"))
+    Router::new()
+        .fallback(async || Problem::new(StatusCode::BAD_REQUEST, ProblemCode::TlsRequired, "this port serves TLS: use https://"))
 }

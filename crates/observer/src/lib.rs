@@ -29,7 +29,7 @@ use axum::http::StatusCode;
 use bruit::{Event, Events, Membership, Node};
 use bruit_api::activity::{Activity, ActivityKind, Size};
 use bruit_api::demo::{SceneCaption, SceneResult};
-use bruit_http::Problem;
+use bruit_http::{Problem, ProblemCode};
 use infections::Infections;
 use names::{Departed, NameCache};
 use packets::Packets;
@@ -187,7 +187,7 @@ impl Observed {
         let name = name.or(self.local_name.as_deref()).ok_or_else(|| Problem::bad_request("no node specified: add ?at=NAME"))?;
         let all = lock(&self.watched);
         let watched = all.get(&watched::Name::of(name)).ok_or_else(|| {
-            Problem::new(StatusCode::NOT_FOUND, "unknown-node", format!("node {name:?} is not watched by this process"))
+            Problem::new(StatusCode::NOT_FOUND, ProblemCode::UnknownNode, format!("node {name:?} is not watched by this process"))
         })?;
         watched.queryable().cloned().ok_or_else(|| not_running(name, watched.run_state))
     }
@@ -243,7 +243,7 @@ impl Observed {
 }
 
 fn not_running(name: &str, run_state: RunState) -> Problem {
-    Problem::new(StatusCode::CONFLICT, "not-running", format!("{name} is {}", run_state.as_str()))
+    Problem::new(StatusCode::CONFLICT, ProblemCode::NotRunning, format!("{name} is {}", run_state.as_str()))
 }
 
 /// Locks `mutex`, ignoring poisoning: a panic cannot leave any of the guarded values half updated.

@@ -10,7 +10,7 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::sse::{Event, KeepAlive, Sse};
 use bruit_api::activity::{Activity, ActivityKind, Missed, StreamQuery};
-use bruit_http::{Problem, Query};
+use bruit_http::{Problem, ProblemCode, Query};
 use futures_util::{Stream, stream};
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -62,7 +62,7 @@ pub struct StreamPermit(Observer);
 pub fn permit(observer: &Observer) -> Result<StreamPermit, Problem> {
     let detail = || format!("the limit of {} open streams has been reached", observer.streams.0);
     let free = observer.streams.1.try_acquire().map(SemaphorePermit::forget);
-    free.map_err(|_| Problem::new(StatusCode::SERVICE_UNAVAILABLE, "too-many-streams", detail()))?;
+    free.map_err(|_| Problem::new(StatusCode::SERVICE_UNAVAILABLE, ProblemCode::TooManyStreams, detail()))?;
     Ok(StreamPermit(observer.clone()))
 }
 

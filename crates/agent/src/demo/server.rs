@@ -8,7 +8,7 @@ use axum::http::StatusCode;
 use axum::routing::{get, post};
 use bruit_api::demo::{Done, Loss, NodeRequest, Partition, SceneResult};
 use bruit_api::membership::Left;
-use bruit_http::{Body, JsonResult, Problem, Query, Routes, Server, body_json, router};
+use bruit_http::{Body, JsonResult, Problem, ProblemCode, Query, Routes, Server, body_json, router};
 use bruit_observer::Observer;
 use serde::Deserialize;
 use std::net::SocketAddr;
@@ -46,12 +46,12 @@ fn routes() -> Routes<AppState> {
 
 /// Submits a command to the cluster and waits for its result.
 async fn submit(state: &AppState, command: Command) -> JsonResult<Done> {
-    let stopped = || Problem::new(StatusCode::SERVICE_UNAVAILABLE, "stopped", "the demo has stopped");
+    let stopped = || Problem::new(StatusCode::SERVICE_UNAVAILABLE, ProblemCode::Stopped, "the demo has stopped");
     let (reply, result) = oneshot::channel();
     state.commands.send((command, reply)).await.map_err(|_| stopped())?;
     match result.await.map_err(|_| stopped())? {
         Ok(()) => Ok(Json(Done { done: true })),
-        Err(why) => Err(Problem::new(StatusCode::CONFLICT, "not-running", format!("{why:#}"))),
+        Err(why) => Err(Problem::new(StatusCode::CONFLICT, ProblemCode::NotRunning, format!("{why:#}"))),
     }
 }
 

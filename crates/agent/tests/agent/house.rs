@@ -5,7 +5,6 @@ mod health_checks;
 mod imports;
 mod layers;
 mod licences;
-mod problems;
 pub(crate) mod repository;
 mod scripts;
 mod surface;

@@ -7,7 +7,7 @@ use axum::{Extension, Json};
 use bruit::{CallError, Full, Key, Node, NotRemoved, Value};
 use bruit_api::access::Scope;
 use bruit_api::state::{Exchange, NewValue, Removed, StateValue};
-use bruit_http::{Body, Caller, JsonResult, Path, Problem, body_json};
+use bruit_http::{Body, Caller, JsonResult, Path, Problem, ProblemCode, body_json};
 
 pub(crate) async fn set(At(node): At, Path(key): Path<String>, body: Body) -> JsonResult<StateValue> {
     let NewValue { value } = body_json(&body)?;
@@ -77,7 +77,7 @@ async fn removal_problem(node: &Node, error: CallError) -> Problem {
     } else {
         format!("{name} is down, and its values expire three days after it went down; until then, overwrite the key")
     };
-    Problem::new(StatusCode::CONFLICT, "written-elsewhere", format!("{key}: {name} {why}; {remedy}"))
+    Problem::new(StatusCode::CONFLICT, ProblemCode::WrittenElsewhere, format!("{key}: {name} {why}; {remedy}"))
 }
 
 /// Returns the last exchange that the node initiated, in `node:generation:version` notation.
@@ -88,7 +88,7 @@ pub(crate) async fn trace(At(node): At) -> JsonResult<Exchange> {
 /// Returns the last exchange that `node` initiated.
 pub(crate) async fn last_exchange(node: &Node) -> Result<Exchange, Problem> {
     let detail = "this node has not initiated an exchange yet: its state has always matched its peers'";
-    let none = || Problem::new(StatusCode::NOT_FOUND, "no-exchange", detail);
+    let none = || Problem::new(StatusCode::NOT_FOUND, ProblemCode::NoExchange, detail);
     let exchange = node.state().trace().await?.ok_or_else(none)?;
     let names = Names::of(node).await?;
     let [syn, ack, ack2] = exchange.items(&|id| names.name(id));

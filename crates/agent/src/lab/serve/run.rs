@@ -6,7 +6,7 @@ use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
-use bruit_http::{Problem, Query, body_bytes};
+use bruit_http::{Problem, ProblemCode, Query, body_bytes};
 use bruit_lab::experiment::timed::CycleTrace;
 use bruit_lab::experiment::{Runnable, Scenario};
 use futures_util::stream;
@@ -23,7 +23,7 @@ pub(super) async fn run(
     body: bruit_http::Body,
 ) -> Result<impl IntoResponse, Problem> {
     let request = query.read(body_bytes(&body)?)?;
-    let broken = || Problem::new(StatusCode::SERVICE_UNAVAILABLE, "stopped", "the run ended unexpectedly");
+    let broken = || Problem::new(StatusCode::SERVICE_UNAVAILABLE, ProblemCode::Stopped, "the run ended unexpectedly");
     let permit = permits.acquire_owned().await.map_err(|_| broken())?;
     let (lines, mut receiver) = mpsc::channel(MAX_BUFFERED_CYCLES);
     spawn_blocking(move || {

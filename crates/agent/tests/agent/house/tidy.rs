@@ -60,8 +60,9 @@ fn no_machine_specific_paths() {
     assert_none("machine-specific paths", &find_anywhere(&all, &["/work/", "/root/", "/home/", "/Users/", "C:\\"]));
 }
 
+/// Clippy enforces their determinism, with the lists in `clippy.toml`.
 #[test]
-fn sans_io_crates_are_deterministic() {
+fn sans_io_crates_disable_no_lints() {
     let rust = files_with(&["rs"]);
     let sans_io: Vec<&TextFile> = rust
         .iter()
@@ -70,25 +71,6 @@ fn sans_io_crates_are_deterministic() {
         })
         .collect();
     assert!(sans_io.len() > 20, "only {} files of protocol crates found", sans_io.len());
-    let banned = [
-        "HashMap",
-        "HashSet",
-        "RandomState",
-        "std::time::Instant",
-        "SystemTime",
-        "std::net::Udp",
-        "std::net::Tcp",
-        "std::fs",
-        "std::thread",
-        "std::env",
-        "std::process",
-        "tokio",
-        "println!",
-        "static mut",
-        "thread_local!",
-        "getrandom",
-    ];
-    assert_none("clocks, randomness, I/O, threads or hash order in a sans-I/O crate", &find_in_code(&sans_io, &banned));
     let escapes = ["clippy::disallowed", "allow(missing_docs", "allow(unused", "allow(dead_code", "allow(warnings"];
     assert_none("lints disabled in a sans-I/O crate", &find_in_code(&sans_io, &escapes));
 }

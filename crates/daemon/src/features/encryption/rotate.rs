@@ -6,7 +6,7 @@ use crate::agent::Agent;
 use axum::http::StatusCode;
 use bruit::{KeyId, KeyRing, PeerId};
 use bruit_api::encryption::{ObstacleReason, RotationPhase as Phase, RotationStep};
-use bruit_http::Problem;
+use bruit_http::{Problem, ProblemCode};
 use bruit_rotation::{Change, Coordinator, Request, Step};
 use std::time::Duration;
 use tokio::time::sleep;
@@ -50,7 +50,7 @@ async fn execute(agent: &Agent, step: Step, survey: &mut Survey, is_forced: bool
         Step::Decided => return Ok(Phase::Decided),
         Step::Done => return Ok(Phase::Done),
         Step::WrongKey => {
-            return Err(Problem::new(StatusCode::CONFLICT, "changed", "no rotation to this key is in progress"));
+            return Err(Problem::new(StatusCode::CONFLICT, ProblemCode::Changed, "no rotation to this key is in progress"));
         }
     };
     let phase = match change {

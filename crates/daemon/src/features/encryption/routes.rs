@@ -10,7 +10,7 @@ use axum::response::IntoResponse;
 use axum::{Extension, Json, routing};
 use bruit::{CallError, Encrypt, KeyId, Member, Membership};
 use bruit_api::encryption::{KeyExport, Keys, MemberKeys, NextRotationStep, RotationStep};
-use bruit_http::{Body, Caller, JsonResult, Problem, Routes, body_json};
+use bruit_http::{Body, Caller, JsonResult, Problem, ProblemCode, Routes, body_json};
 use bruit_rotation::{Coordinator, Status, parse_key_id};
 use std::sync::Arc;
 use tracing::info;
@@ -62,7 +62,7 @@ async fn rotation(State(agent): State<Arc<Agent>>, Extension(caller): Extension<
         Encrypt::Require => None,
     };
     if let Some(detail) = detail {
-        return Err(Problem::new(StatusCode::CONFLICT, "no-key", detail));
+        return Err(Problem::new(StatusCode::CONFLICT, ProblemCode::NoKey, detail));
     }
     if epoch.is_none() {
         info!(target: LOG, force, by = %caller, "key rotation requested");
@@ -79,7 +79,7 @@ async fn export(
     let id = key_id(&body_json::<KeyExport>(&body)?.key)?;
     let Some(key) = agent.keys.export(id).await else {
         let detail = format!("this agent has no key {id} from a rotation; keys from a key file are never exported");
-        return Err(Problem::new(StatusCode::NOT_FOUND, "unknown-key", detail));
+        return Err(Problem::new(StatusCode::NOT_FOUND, ProblemCode::UnknownKey, detail));
     };
     info!(target: LOG, key = %id, by = %caller, "key exported");
     // Built by hand in one allocation, which is zeroed once it has been sent.

@@ -7,7 +7,7 @@ use axum::http::StatusCode;
 use axum::routing;
 use bruit::{EventId, Infection, InfectionState, Tree};
 use bruit_api::events::{self as api, Branch, RecentEvent, TreeQuery};
-use bruit_http::{JsonResult, Problem, Query, Routes};
+use bruit_http::{JsonResult, Problem, ProblemCode, Query, Routes};
 use bruit_observer::unix_ms;
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -48,7 +48,7 @@ async fn all(State(agent): State<Arc<Agent>>) -> JsonResult<Vec<RecentEvent>> {
 
 /// Returns the infection tree of the event `id`, which defaults to the most recent event.
 async fn tree(State(agent): State<Arc<Agent>>, Query(query): Query<TreeQuery>) -> JsonResult<api::Tree> {
-    let unknown = |detail: String| Problem::new(StatusCode::NOT_FOUND, "unknown-event", detail);
+    let unknown = |detail: String| Problem::new(StatusCode::NOT_FOUND, ProblemCode::UnknownEvent, detail);
     let recent = agent.node.recent_events().await?;
     let id: EventId = match query.id {
         Some(id) => id.parse().map_err(|e| Problem::bad_request(format!("{id:?}: {e}")))?,

@@ -7,7 +7,7 @@ use axum::http::StatusCode;
 use bruit::CallError;
 use bruit::stacks::swim::{MAX_PINGS, Refused};
 use bruit_api::failure_detection::{Pong, Reachability, RoundTrips};
-use bruit_http::{JsonResult, Path, Problem};
+use bruit_http::{JsonResult, Path, Problem, ProblemCode};
 use futures_util::{StreamExt, stream};
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,13 +21,17 @@ pub(super) async fn ping(State(agent): State<Arc<Agent>>, Path(name): Path<Strin
     if name == agent.node.name() {
         return Err(Problem::new(
             StatusCode::UNPROCESSABLE_ENTITY,
-            "itself",
+            ProblemCode::Itself,
             "an agent cannot ping itself; specify another member",
         ));
     }
     match agent.node.ping(&name).await? {
         Some(rtt) => Ok(Json(Pong { name, rtt_us: rtt.as_micros() as u64 })),
-        None => Err(Problem::new(StatusCode::GATEWAY_TIMEOUT, "silent", format!("{name} did not respond to a direct ping"))),
+        None => Err(Problem::new(
+            StatusCode::GATEWAY_TIMEOUT,
+            ProblemCode::Silent,
+            format!("{name} did not respond to a direct ping"),
+        )),
     }
 }
 
@@ -37,7 +41,7 @@ pub(super) async fn reachability(State(agent): State<Arc<Agent>>) -> JsonResult<
     let live = members.iter().filter(|m| m.is_live()).map(|m| m.record.name().to_owned());
     let others: Vec<String> = live.filter(|name| name != agent.node.name()).collect();
     if let Some(wait) = agent.node.lifecycle().wait.filter(|_| others.is_empty()) {
-        return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, "not-synced", wait.to_string()));
+        return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, ProblemCode::NotSynced, wait.to_string()));
     }
     let pings = others.into_iter().map(|name| ping_with_retries(Arc::clone(&agent), name));
     let results: Vec<_> = stream::iter(pings).buffer_unordered(MAX_CONCURRENT_PINGS).collect().await;

@@ -7,7 +7,7 @@ use axum::http::StatusCode;
 use axum::{Extension, Json, routing};
 use bruit_api::access::Scope;
 use bruit_api::health::{self as api, ReadyQuery};
-use bruit_http::{Caller, JsonResult, Problem, Query, Routes};
+use bruit_http::{Caller, JsonResult, Problem, ProblemCode, Query, Routes};
 use std::sync::Arc;
 
 pub(super) fn routes() -> Routes<Arc<Agent>> {
@@ -55,7 +55,7 @@ async fn readyz(
         (false, _) => {
             let problems = report.problems().filter(|_| may_read(&caller, &agent));
             let detail = problems.fold(listed.join(", "), |detail, (_, problem)| detail + "; " + problem);
-            Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, "not-ready", detail))
+            Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, ProblemCode::NotReady, detail))
         }
     }
 }

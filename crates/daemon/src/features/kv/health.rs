@@ -8,6 +8,7 @@ use bruit::kv::{Awaiting, Degradation, SyncState};
 use bruit::proto::Time;
 use bruit::stacks::Full;
 use bruit::{Node, PeerId, Stopped};
+use bruit_api::health::HealthCheck;
 use std::time::Duration;
 use tracing::{info, warn};
 
@@ -45,9 +46,9 @@ pub(super) async fn check(health: &mut Health, agent: &Agent) -> Result<(), Stop
     let problems = [&kv.sync, &kv.space, &united, &kv.clock].into_iter().flatten().cloned();
     health.database = problems.reduce(|all, next| all + ". " + &next);
     health.is_leaving |= kv.is_leaving;
-    health.require("whole", kv.sync);
-    health.report("space", kv.space);
-    health.report("united", united);
+    health.require(HealthCheck::Whole, kv.sync);
+    health.report(HealthCheck::Space, kv.space);
+    health.report(HealthCheck::United, united);
     Ok(())
 }
 

@@ -14,7 +14,7 @@ use axum::http::StatusCode;
 use axum::routing;
 use bruit::kv::{Stage, Status};
 use bruit_api::kv::{self as api, Merged, ReplicaStatus};
-use bruit_http::{JsonResult, Problem, Routes};
+use bruit_http::{JsonResult, Problem, ProblemCode, Routes};
 use bruit_observer::Names;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -76,11 +76,11 @@ async fn merge(State(agent): State<Arc<Agent>>) -> JsonResult<Merged> {
     let Status { apart, stage, with, .. } = agent.node.kv().status().await?;
     if apart.is_empty() && stage == Stage::Whole {
         let why = "no member has an independently created database to merge with: join the other cluster first";
-        return Err(Problem::new(StatusCode::CONFLICT, "nothing-to-merge", why));
+        return Err(Problem::new(StatusCode::CONFLICT, ProblemCode::NothingToMerge, why));
     }
     if !with.is_empty() && agent.node.kv().sync_status().await?.awaiting == Some(bruit::kv::Awaiting::Room) {
         let why = "a complete replica is reachable, but its data does not fit on this agent: raise kv.max or the memory limit";
-        return Err(Problem::new(StatusCode::CONFLICT, "nothing-to-merge", why));
+        return Err(Problem::new(StatusCode::CONFLICT, ProblemCode::NothingToMerge, why));
     }
     agent.is_replica_accepted.fetch_or(stage != Stage::Whole, Ordering::Relaxed);
     agent.node.kv().merge().await?;

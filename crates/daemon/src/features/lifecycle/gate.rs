@@ -67,5 +67,5 @@ pub(crate) async fn gate(State(agent): State<Arc<Agent>>, request: Request, next
     }
     let problem = async { Report::read(&agent).await?.problem(&agent).await }.await;
     let detail = problem.ok().flatten().unwrap_or_else(|| "the agent had not found its cluster yet; try again".into());
-    Problem::new(StatusCode::SERVICE_UNAVAILABLE, "not-synced", detail).into_response()
+    Problem::new(StatusCode::SERVICE_UNAVAILABLE, ProblemCode::NotSynced, detail).into_response()
 }

@@ -14,6 +14,7 @@ use crate::settings::{Fault, Setting, Settings, Values, location};
 use bruit::lifecycle::{Phase, Wait};
 use bruit::stacks::lifecycle::Unready;
 use bruit::{Membership, Stopped};
+use bruit_api::health::HealthCheck;
 use report::Report;
 use std::future::ready;
 use std::sync::Arc;
@@ -71,13 +72,13 @@ async fn check(health: &mut Health, agent: &Agent) -> Result<(), Stopped> {
         report.unready.contains(&reason).then(|| format!("{subject}: {cause}"))
     };
     if agent.loaded().settings.membership != Membership::Partial {
-        health.require("catalog", waits_for(Unready::Catalog, "the agent has no list of services"));
+        health.require(HealthCheck::Catalog, waits_for(Unready::Catalog, "the agent has no list of services"));
     }
     if agent.loaded().settings.ring.status.is_some() {
-        health.require("ring", waits_for(Unready::Ring, "the ring may lack members"));
+        health.require(HealthCheck::Ring, waits_for(Unready::Ring, "the ring may lack members"));
     }
-    health.require("joined", problem.clone().filter(|_| is_searching));
-    health.report("connected", problem.filter(|_| !is_searching));
+    health.require(HealthCheck::Joined, problem.clone().filter(|_| is_searching));
+    health.report(HealthCheck::Connected, problem.filter(|_| !is_searching));
     health.phase = report.status.phase;
     health.ready &= report.unready.is_empty();
     Ok(())

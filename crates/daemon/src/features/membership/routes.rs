@@ -14,7 +14,7 @@ use bruit_api::membership::{
     ForceLeave, ForcedLeave, Join, Joined, Leave, Left, Member, MemberQuery, MemberStatus, MembersQuery, Rtt,
 };
 use bruit_api::observer::AtQuery;
-use bruit_http::{Body, Caller, JsonResult, NOT_SAFE, Path, Problem, Query, Routes, body_json};
+use bruit_http::{Body, Caller, JsonResult, Path, Problem, ProblemCode, Query, Routes, body_json};
 use bruit_observer::status;
 use std::sync::Arc;
 use std::time::Duration;
@@ -83,7 +83,7 @@ async fn leave(
 ) -> JsonResult<Left> {
     if let Some(name) = at.filter(|name| name != agent.node.name()) {
         let detail = format!("this agent is {:?}, not {name:?}: send the request to that agent", agent.node.name());
-        return Err(Problem::new(StatusCode::NOT_FOUND, "unknown-node", detail));
+        return Err(Problem::new(StatusCode::NOT_FOUND, ProblemCode::UnknownNode, detail));
     }
     // Earlier releases ignored the body.
     let Leave { force } = body_json(&body).unwrap_or_default();
@@ -111,7 +111,7 @@ async fn leave(
                  leave_within, or use --force"
             }
         };
-        return Err(Problem::new(StatusCode::GATEWAY_TIMEOUT, NOT_SAFE, format!("{error}. {remedy}")));
+        return Err(Problem::new(StatusCode::GATEWAY_TIMEOUT, ProblemCode::NotSafe, format!("{error}. {remedy}")));
     }
     let mut phase = agent.phase.subscribe();
     let _ = phase.wait_for(|phase| *phase == Phase::Gone).await;
@@ -149,7 +149,11 @@ async fn force_leave(
     if !force && name != agent.node.name() && responds_to_ping(&agent.node, &name).await? {
         let remedy =
             "run `bruit leave` on its machine for a graceful leave, or use --force (\"force\": true) to mark it as left anyway";
-        return Err(Problem::new(StatusCode::CONFLICT, "answers", format!("{name} is alive and responds to pings: {remedy}")));
+        return Err(Problem::new(
+            StatusCode::CONFLICT,
+            ProblemCode::Answers,
+            format!("{name} is alive and responds to pings: {remedy}"),
+        ));
     }
     let is_listed = agent.node.member(&name).await?.is_some();
     agent.node.on_behalf_of(caller.identity()).force_leave(&name, prune).await?;

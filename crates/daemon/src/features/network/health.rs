@@ -4,6 +4,7 @@ use crate::LOG;
 use crate::agent::Agent;
 use crate::health::Health;
 use bruit::{NetworkFault, Stopped};
+use bruit_api::health::HealthCheck;
 use std::sync::Arc;
 use std::time::Duration;
 use tracing::{info, warn};
@@ -15,8 +16,8 @@ const LOG_INTERVAL: Duration = Duration::from_secs(2);
 pub(super) async fn check(health: &mut Health, agent: &Agent) -> Result<(), Stopped> {
     let (score, slowdown) = agent.node.handle().inspect(|full| (full.swim().health(), full.swim().slowdown())).await?;
     let fault = agent.node.network_fault().await?;
-    health.report("reachable", fault.as_ref().map(NetworkFault::to_string));
-    health.report("punctual", delay_problem(score, slowdown));
+    health.report(HealthCheck::Reachable, fault.as_ref().map(NetworkFault::to_string));
+    health.report(HealthCheck::Punctual, delay_problem(score, slowdown));
     health.ready &= !fault.is_some_and(|fault| fault.is_local);
     health.score = score;
     Ok(())

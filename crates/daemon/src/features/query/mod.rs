@@ -12,7 +12,7 @@ use axum::http::StatusCode;
 use axum::response::sse::Event;
 use axum::routing::post;
 use bruit::query::{InvalidQuery, MAX_PAYLOAD, QueryError};
-use bruit_http::{MAX_BODY, Problem, Routes};
+use bruit_http::{MAX_BODY, Problem, ProblemCode, Routes};
 use serde::Serialize;
 use std::sync::Arc;
 
@@ -42,13 +42,13 @@ fn routes() -> Routes<Arc<Agent>> {
 fn problem(error: QueryError) -> Problem {
     let (status, code) = match &error {
         QueryError::Stopped(stopped) => return (*stopped).into(),
-        QueryError::Invalid(InvalidQuery::Filter(_)) => (StatusCode::BAD_REQUEST, "bad-request"),
-        QueryError::Invalid(InvalidQuery::NoMatch { .. }) => (StatusCode::NOT_FOUND, "unknown-member"),
-        QueryError::Invalid(InvalidQuery::NoCluster) => (StatusCode::SERVICE_UNAVAILABLE, "not-synced"),
-        QueryError::Invalid(InvalidQuery::PartialMembership) => (StatusCode::CONFLICT, "needs-all-members"),
-        QueryError::Invalid(InvalidQuery::PayloadTooLarge(_)) => (StatusCode::PAYLOAD_TOO_LARGE, "too-large"),
-        QueryError::Invalid(InvalidQuery::TooManyQueries) => (StatusCode::TOO_MANY_REQUESTS, "busy"),
-        _ => (StatusCode::UNPROCESSABLE_ENTITY, "out-of-bounds"),
+        QueryError::Invalid(InvalidQuery::Filter(_)) => (StatusCode::BAD_REQUEST, ProblemCode::BadRequest),
+        QueryError::Invalid(InvalidQuery::NoMatch { .. }) => (StatusCode::NOT_FOUND, ProblemCode::UnknownMember),
+        QueryError::Invalid(InvalidQuery::NoCluster) => (StatusCode::SERVICE_UNAVAILABLE, ProblemCode::NotSynced),
+        QueryError::Invalid(InvalidQuery::PartialMembership) => (StatusCode::CONFLICT, ProblemCode::NeedsAllMembers),
+        QueryError::Invalid(InvalidQuery::PayloadTooLarge(_)) => (StatusCode::PAYLOAD_TOO_LARGE, ProblemCode::TooLarge),
+        QueryError::Invalid(InvalidQuery::TooManyQueries) => (StatusCode::TOO_MANY_REQUESTS, ProblemCode::Busy),
+        _ => (StatusCode::UNPROCESSABLE_ENTITY, ProblemCode::OutOfBounds),
     };
     Problem::new(status, code, error.to_string())
 }

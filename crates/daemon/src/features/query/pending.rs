@@ -3,7 +3,7 @@
 use super::LOG;
 use axum::http::StatusCode;
 use bruit::query::{ANSWER_GRACE, Answer, IncomingQuery};
-use bruit_http::{Problem, abridge};
+use bruit_http::{Problem, ProblemCode, abridge};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -73,7 +73,7 @@ impl PendingQueries {
         let mut table = self.table();
         if table.handlers == MAX_HANDLERS {
             let detail = format!("the limit of {MAX_HANDLERS} query handlers has been reached; let one handle several names");
-            return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, "too-many-streams", detail));
+            return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, ProblemCode::TooManyStreams, detail));
         }
         table.handlers += 1;
         table.last_handler += 1;
@@ -135,7 +135,11 @@ impl Table {
     fn unclaimed(&mut self, id: &str) -> Result<&mut Pending, Problem> {
         let pending = self.queries.get_mut(id).ok_or_else(|| unknown(id))?;
         if pending.is_claimed {
-            return Err(Problem::new(StatusCode::CONFLICT, "already-claimed", format!("query {id} was already claimed")));
+            return Err(Problem::new(
+                StatusCode::CONFLICT,
+                ProblemCode::AlreadyClaimed,
+                format!("query {id} was already claimed"),
+            ));
         }
         Ok(pending)
     }
@@ -204,5 +208,5 @@ fn unknown(id: &str) -> Problem {
         "query {:?} is not pending: it has expired, was answered or cancelled, or its handler has disconnected",
         abridge(id)
     );
-    Problem::new(StatusCode::NOT_FOUND, "unknown-query", detail)
+    Problem::new(StatusCode::NOT_FOUND, ProblemCode::UnknownQuery, detail)
 }

@@ -64,7 +64,7 @@ fn router(forward: Forward, upstream: String) -> Router {
                 *last_logged = Some(Instant::now());
                 warn!(target: LOG, %error, "cannot forward a request");
             }
-            Problem::new(status, code, error.to_string())
+            Problem::new(status, code.into(), error.to_string())
         })
     })
 }

@@ -13,6 +13,7 @@ use crate::health::{Freshness, Health};
 use crate::settings::Settings;
 use bruit::ring::Config;
 use bruit::{Builder, Stopped};
+use bruit_api::health::HealthCheck;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -45,7 +46,7 @@ fn spawn(agent: &Arc<Agent>) {
 
 async fn check(health: &mut Health, agent: &Agent, freshness: Freshness) -> Result<(), Stopped> {
     if let Some(forwarder) = &agent.forwarder {
-        health.require("upstream", forwarder.upstream.problem(freshness).await);
+        health.require(HealthCheck::Upstream, forwarder.upstream.problem(freshness).await);
     }
     Ok(())
 }

@@ -10,7 +10,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use bruit::service::{Service, ServiceError};
 use bruit_api::service::{FailureReport, LocalService};
-use bruit_http::{Body, JsonResult, Path, Problem, abridge, body_bytes, body_json};
+use bruit_http::{Body, JsonResult, Path, Problem, ProblemCode, abridge, body_bytes, body_json};
 use std::sync::Arc;
 
 type Answer = JsonResult<LocalService>;
@@ -63,23 +63,27 @@ where
 fn refused(name: &str, refusal: Refusal) -> Problem {
     let (status, code, detail) = match refusal {
         Refusal::Node(error) => return problem(error),
-        Refusal::Unknown => (StatusCode::NOT_FOUND, "unknown-service", format!("this agent has no service {name:?}")),
+        Refusal::Unknown => (StatusCode::NOT_FOUND, ProblemCode::UnknownService, format!("this agent has no service {name:?}")),
         Refusal::Configured => (
             StatusCode::CONFLICT,
-            "configured-service",
+            ProblemCode::ConfiguredService,
             format!("the service {name:?} is defined in the agent's settings: change it there and reload, or drain it"),
         ),
-        Refusal::NoTtlCheck => (StatusCode::CONFLICT, "no-ttl-check", format!("the service {name:?} has no TTL check")),
+        Refusal::NoTtlCheck => (StatusCode::CONFLICT, ProblemCode::NoTtlCheck, format!("the service {name:?} has no TTL check")),
         Refusal::Target(error) => {
             let remedy = match error {
                 TargetError::AgentListener => "give the address of the service",
                 _ => "a check of another host must be defined in the agent's settings",
             };
-            (StatusCode::FORBIDDEN, "forbidden-target", format!("cannot register the check: {}; {remedy}", error.reason()))
+            (
+                StatusCode::FORBIDDEN,
+                ProblemCode::ForbiddenTarget,
+                format!("cannot register the check: {}; {remedy}", error.reason()),
+            )
         }
         Refusal::Disk(error) => (
             StatusCode::INSUFFICIENT_STORAGE,
-            "disk-failing",
+            ProblemCode::DiskFailing,
             format!("nothing was changed, because the data directory cannot be written ({error}): repair the disk and try again"),
         ),
     };
@@ -88,10 +92,10 @@ fn refused(name: &str, refusal: Refusal) -> Problem {
 
 pub(super) fn problem(error: ServiceError) -> Problem {
     let (status, code) = match error {
-        ServiceError::NotSynced => (StatusCode::SERVICE_UNAVAILABLE, "not-synced"),
-        ServiceError::PartialMembership => (StatusCode::CONFLICT, "needs-all-members"),
-        ServiceError::Stopped => (StatusCode::SERVICE_UNAVAILABLE, "stopped"),
-        _ => (StatusCode::UNPROCESSABLE_ENTITY, "out-of-bounds"),
+        ServiceError::NotSynced => (StatusCode::SERVICE_UNAVAILABLE, ProblemCode::NotSynced),
+        ServiceError::PartialMembership => (StatusCode::CONFLICT, ProblemCode::NeedsAllMembers),
+        ServiceError::Stopped => (StatusCode::SERVICE_UNAVAILABLE, ProblemCode::Stopped),
+        _ => (StatusCode::UNPROCESSABLE_ENTITY, ProblemCode::OutOfBounds),
     };
     Problem::new(status, code, error.to_string())
 }

@@ -22,6 +22,7 @@ use crate::settings::{Fault, Location, Settings};
 use axum::routing::{delete, get, post, put};
 use bruit::service::MAX_SERVICES_PER_NODE;
 use bruit::{Builder, CallError, Membership, Stopped};
+use bruit_api::health::HealthCheck;
 use bruit_http::Routes;
 use std::future::ready;
 use std::sync::Arc;
@@ -112,7 +113,7 @@ async fn check(health: &mut Health, agent: &Agent) -> Result<(), Stopped> {
     } else {
         agent.services.services.unconfirmed().await.ok().flatten().map(|members| describe_unconfirmed(&members))
     };
-    health.require("services", problem);
+    health.require(HealthCheck::Services, problem);
     Ok(())
 }
 

@@ -8,7 +8,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use bruit::{Detector, Disagreement, HeartbeatStats, PeerId, Status};
 use bruit_api::state::{self as api, Liveness, NodePhi, NodeQuery, PhiReport};
-use bruit_http::{JsonResult, Problem, Query};
+use bruit_http::{JsonResult, Problem, ProblemCode, Query};
 use bruit_observer::{Names, rounded, unix_ms};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ pub(super) async fn phi(State(agent): State<Arc<Agent>>, Query(query): Query<Nod
     if settings.detector == Detector::Swim {
         let detail =
             "heartbeats are disabled because the detector is swim: start all agents with `--state-detector both` or `phi`";
-        return Err(Problem::new(StatusCode::CONFLICT, "no-heartbeats", detail));
+        return Err(Problem::new(StatusCode::CONFLICT, ProblemCode::NoHeartbeats, detail));
     }
     let names = Names::of(node).await?;
     let status: BTreeMap<PeerId, Status> = node.members().await?.iter().map(|m| (m.id(), m.status)).collect();

@@ -8,7 +8,7 @@ use axum::http::StatusCode;
 use axum::routing;
 use bruit::{Endpoint, Key, PeerId};
 use bruit_api::state::{self as api, KeyQuery, Namespace, NodeQuery, Reset, StateValue};
-use bruit_http::{Body, JsonResult, Path, Problem, Query, Routes, body_json};
+use bruit_http::{Body, JsonResult, Path, Problem, ProblemCode, Query, Routes, body_json};
 use bruit_observer::Names;
 use std::sync::Arc;
 
@@ -59,7 +59,8 @@ async fn get(State(agent): State<Arc<Agent>>, Path(key): Path<String>, Query(que
     if agent.node.state().endpoint(&node).await?.is_none() {
         return Err(Problem::unknown_member(&node));
     }
-    let not_found = || Problem::new(StatusCode::NOT_FOUND, "unknown-key", format!("key \"{key}\" not found on node {node:?}"));
+    let not_found =
+        || Problem::new(StatusCode::NOT_FOUND, ProblemCode::UnknownKey, format!("key \"{key}\" not found on node {node:?}"));
     let found = agent.node.state().get(&node, &key.name).await?.ok_or_else(not_found)?;
     Ok(Json(bruit_observer::state_value(&node, &key, &found)))
 }
@@ -67,7 +68,7 @@ async fn get(State(agent): State<Arc<Agent>>, Path(key): Path<String>, Query(que
 /// Returns the latest value of a shared key, and the node that wrote it.
 async fn get_in(State(agent): State<Arc<Agent>>, Path((namespace, key)): Path<(String, String)>) -> JsonResult<StateValue> {
     let key = Key::shared(&namespace, &key);
-    let not_found = || Problem::new(StatusCode::NOT_FOUND, "unknown-key", format!("shared key \"{key}\" not found"));
+    let not_found = || Problem::new(StatusCode::NOT_FOUND, ProblemCode::UnknownKey, format!("shared key \"{key}\" not found"));
     let found = agent.node.state().get_in(&namespace, &key.name).await?.ok_or_else(not_found)?;
     let writer = Names::with_history(&agent.node).await?.name(found.writer);
     Ok(Json(bruit_observer::state_value(&writer, &key, &found.value)))
@@ -80,7 +81,7 @@ async fn namespace(State(agent): State<Arc<Agent>>, Path(namespace): Path<String
     let keys = state.shared().await?.keys().filter(|key| *key.namespace == *namespace).count();
     if keys == 0 && left == 0 {
         let why = format!("namespace {namespace:?} not found");
-        return Err(Problem::new(StatusCode::NOT_FOUND, "unknown-namespace", why));
+        return Err(Problem::new(StatusCode::NOT_FOUND, ProblemCode::UnknownNamespace, why));
     }
     Ok(Json(Namespace { namespace, keys, left }))
 }

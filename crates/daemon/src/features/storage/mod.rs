@@ -6,6 +6,7 @@ use crate::agent::Agent;
 use crate::health::Health;
 use crate::metrics::Exposition;
 use bruit::Stopped;
+use bruit_api::health::HealthCheck;
 use bruit_http::Problem;
 use std::sync::Arc;
 use tracing::{info, warn};
@@ -28,7 +29,7 @@ fn spawn(agent: &Arc<Agent>) {
 
 async fn check(health: &mut Health, agent: &Agent) -> Result<(), Stopped> {
     let failure = agent.node.handle().storage().failing.or_else(|| agent.keys.write_error());
-    health.report("stored", failure.as_ref().map(|why| format!("the data directory cannot be written: {why}")));
+    health.report(HealthCheck::Stored, failure.as_ref().map(|why| format!("the data directory cannot be written: {why}")));
     health.disk = failure;
     Ok(())
 }

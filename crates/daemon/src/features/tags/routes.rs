@@ -6,7 +6,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::{Json, routing};
 use bruit_api::tags::{TagPatch, Tags};
-use bruit_http::{Body, JsonResult, Problem, Routes, body_json};
+use bruit_http::{Body, JsonResult, Problem, ProblemCode, Routes, body_json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -35,7 +35,7 @@ fn tags_answer(outcome: Result<BTreeMap<String, String>, TagError>) -> JsonResul
                 "the tags are changed, but a restart would undo that, because the data directory cannot be written ({error}): \
                  repair the disk and repeat the command"
             );
-            Err(Problem::new(StatusCode::INSUFFICIENT_STORAGE, "disk-failing", detail))
+            Err(Problem::new(StatusCode::INSUFFICIENT_STORAGE, ProblemCode::DiskFailing, detail))
         }
     }
 }

@@ -7,7 +7,7 @@ use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse, Response};
 use axum::routing::MethodRouter;
 use bruit::kv::{MAX_CHANGES, MAX_VALUE};
-use bruit_http::{Body, Problem, body_bytes, body_json};
+use bruit_http::{Body, Problem, ProblemCode, body_bytes, body_json};
 use serde::de::{self, DeserializeOwned, DeserializeSeed, MapAccess, SeqAccess, Visitor};
 use std::convert::Infallible;
 use std::fmt;
@@ -84,7 +84,7 @@ impl<'de> Visitor<'de> for Limits<'_> {
             }
         }
         let detail = format!("the write has more than {MAX_CHANGES} changes, which is the limit: split it into several requests");
-        self.exceed(Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "out-of-bounds", detail))
+        self.exceed(Problem::new(StatusCode::UNPROCESSABLE_ENTITY, ProblemCode::OutOfBounds, detail))
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<(), A::Error> {
@@ -99,7 +99,7 @@ impl<'de> Visitor<'de> for Limits<'_> {
             return Ok(());
         }
         let detail = format!("the write has a string of {} bytes, but values are limited to {MAX_VALUE}: split it", text.len());
-        self.exceed(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "too-large", detail))
+        self.exceed(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, ProblemCode::TooLarge, detail))
     }
 
     fn visit_bool<E>(self, _: bool) -> Result<(), E> {

@@ -13,7 +13,7 @@ use axum::{Extension, Json};
 use bruit::CallError;
 use bruit::kv::{Ack, DeletePrefix, MAX_CHANGES, MAX_VALUE, Refused, Write, Written};
 use bruit_api::kv::{self as api, AckQuery, Batch, DeleteQuery, Deleted, TtlQuery};
-use bruit_http::{Body, Caller, JsonResult, Path, Problem, Query, body_bytes};
+use bruit_http::{Body, Caller, JsonResult, Path, Problem, ProblemCode, Query, body_bytes};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -163,7 +163,7 @@ pub(super) async fn remove_prefix(
         if start.elapsed() + batch_time > DELETE_DEADLINE {
             let detail =
                 format!("{deleted} keys were deleted in the time that one request may take: repeat it to delete the rest");
-            break Problem::new(StatusCode::GATEWAY_TIMEOUT, "timeout", detail);
+            break Problem::new(StatusCode::GATEWAY_TIMEOUT, ProblemCode::Timeout, detail);
         }
     };
     Err(problem.with_deleted(deleted))
