@@ -6,7 +6,7 @@ use crate::output;
 use anyhow::{Context, Result, ensure};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use bruit_daemon::settings::{TOKEN_PREFIX, listing};
+use bruit_daemon::settings::TOKEN_PREFIX;
 use bruit_http::{Token, TokenHash};
 use serde_json::json;
 use std::process::ExitCode;
@@ -20,7 +20,7 @@ pub(crate) fn run(Tokens::Generate { name, scopes, out }: Tokens, format: Format
     ensure!(!exists, "{} exists, and a token file is never overwritten: remove it, or choose another name", out.display());
     files::create_secret(&out, format!("{secret}\n").as_bytes()).context(UnusableFile::new("write", &out))?;
     let token = Token { name, hash: TokenHash::of(secret.as_bytes()), scopes };
-    let entry = listing::token_table(&token);
+    let entry = bruit_daemon::token_table(&token);
     match format {
         Format::Text => {
             print!("{entry}");

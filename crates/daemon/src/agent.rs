@@ -1,22 +1,16 @@
 //! The state shared by an agent's tasks and request handlers.
 
 use super::log::Log;
-use crate::features::access::Http;
-use crate::features::aggregate::StandingQueries;
-use crate::features::dns::DnsServer;
-use crate::features::encryption::AgentKeys;
-use crate::features::kv::lost::LostFile;
-use crate::features::query::PendingQueries;
-use crate::features::ring::Forwarder;
-use crate::features::service::Registry;
-use crate::features::tags::AgentTags;
+use crate::api::Http;
+use crate::launch::Launch;
 use crate::settings::{AgentOptions, Loaded, Settings};
+use crate::type_map::TypeMap;
 use bruit::stacks::lifecycle::Departure;
-use bruit::{Event, Events, Node, Stopped, lifecycle};
+use bruit::{Event, Events, Node, StateConfig, Stopped, lifecycle};
 use bruit_http::connections;
 use bruit_observer::Observer;
-use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::any::Any;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -47,21 +41,8 @@ pub struct Agent {
     pub(super) phase: watch::Sender<Phase>,
     pub(super) started: Instant,
     pub(super) started_at: SystemTime,
-    /// The aggregate queries that `aggregate.keep` runs every second.
-    pub(super) standing_queries: StandingQueries,
-    /// The file with the writes that an automatic merge of databases has discarded.
-    pub(super) lost_file: LostFile,
-    /// Whether an operator has accepted the replica of the key-value store as complete.
-    pub(super) is_replica_accepted: AtomicBool,
-    /// The queries that await the answer of a connected handler.
-    pub(super) pending_queries: PendingQueries,
-    /// Forwards requests to the owners of their keys, if `forward` is set.
-    pub(super) forwarder: Option<Forwarder>,
-    /// The DNS server, if `dns.address` is set.
-    pub(super) dns: OnceLock<Arc<DnsServer>>,
-    pub(super) tags: AgentTags,
-    pub(super) keys: Arc<AgentKeys>,
-    pub(super) services: Arc<Registry>,
+    /// The state of the features.
+    pub(super) state: TypeMap,
     /// Held during a reload, and until the reload's thread has finished reading files.
     pub(super) reloading: Arc<tokio::sync::Mutex<()>>,
     /// The TCP listener for the HTTP API.
@@ -69,19 +50,11 @@ pub struct Agent {
 }
 
 impl Agent {
-    pub(super) fn new(
-        node: Node,
-        options: AgentOptions,
-        loaded: Loaded,
-        log: Log,
-        (tags, keys): (AgentTags, Arc<AgentKeys>),
-        services: Arc<Registry>,
-        http: Http,
-    ) -> Agent {
+    pub(super) fn new(node: Node, options: AgentOptions, loaded: Loaded, log: Log, launch: &Launch) -> Agent {
+        let gossip_interval = loaded.settings.get::<StateConfig>().every;
         Agent {
-            forwarder: Forwarder::new(&node, &loaded.settings),
             // Event streams may use at most half of the connections, which leaves room for ordinary requests.
-            observer: Observer::for_agent(&node, loaded.settings.membership, loaded.settings.state.every, connections() / 2),
+            observer: Observer::for_agent(&node, loaded.settings.membership, gossip_interval, connections() / 2),
             node,
             options,
             loaded: Mutex::new(Arc::new(loaded)),
@@ -89,17 +62,15 @@ impl Agent {
             phase: watch::Sender::new(Phase::Running),
             started: Instant::now(),
             started_at: SystemTime::now(),
-            standing_queries: StandingQueries::default(),
-            lost_file: LostFile::default(),
-            is_replica_accepted: AtomicBool::new(false),
-            pending_queries: PendingQueries::default(),
-            dns: OnceLock::new(),
-            tags,
-            keys,
-            services,
+            state: launch.state.clone(),
             reloading: Arc::default(),
-            http,
+            http: launch.http.clone(),
         }
+    }
+
+    /// Returns state that a feature adds in every start.
+    pub(super) fn state<T: Any + Send + Sync>(&self) -> Arc<T> {
+        self.state.get().expect("the feature's `start` hook adds its state")
     }
 
     /// Records the node's events until it stops. Shuts the agent down on a name conflict or when the node stops.

@@ -1,9 +1,10 @@
 //! The agent's HTTP API, served on the control socket and optionally over TCP.
 
+mod gate;
 mod parameters;
 
 use crate::agent::Agent;
-use crate::features::{FEATURES, lifecycle};
+use crate::features::FEATURES;
 use axum::Router;
 use axum::extract::{Request, State};
 use axum::middleware::Next;
@@ -11,10 +12,44 @@ use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse, Response};
 use bruit::{CallError, Membership};
 use bruit_api::access::Requirement;
-use bruit_http::{Problem, Routes, guarded};
+use bruit_http::{AccessControl, Certificate, Listener, Problem, Routes, guarded};
+use std::net::SocketAddr;
 use std::sync::Arc;
+use tokio::net::TcpListener;
+use tokio::sync::watch;
 
 pub use parameters::refuse_undeclared_parameters;
+
+/// The state of the `--http` listener. Clones share it.
+#[derive(Clone, Default)]
+pub(crate) struct Http {
+    /// The bound address, if `http` is set.
+    pub(crate) address: Option<SocketAddr>,
+    pub(crate) access: Arc<AccessControl>,
+    pub(crate) certificate: watch::Sender<Option<Certificate>>,
+}
+
+impl Http {
+    /// Returns a listener that serves TLS if there is a certificate.
+    pub(crate) fn listener(&self, socket: TcpListener) -> Listener {
+        Listener::Tls(socket, self.certificate.subscribe())
+    }
+}
+
+/// How the requests for a path depend on the cluster.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Rule {
+    /// They are refused under partial membership. The error message names the given subject.
+    FullMembership(&'static str),
+    /// They wait while the agent starts, because their answers depend on the whole cluster.
+    WaitsForCluster,
+    /// They read stored data, so "not found" still holds while the agent is cut off.
+    ReadsStore,
+    /// They read the current view of the cluster although their method is not GET.
+    ReadsLiveView,
+    /// Even a successful answer is false until the agent has found its cluster.
+    NeedsCluster,
+}
 
 /// Returns the agent's route table. A test checks that the OpenAPI document describes every route.
 pub fn routes() -> Routes<Arc<Agent>> {
@@ -25,21 +60,30 @@ pub(super) fn router(agent: Arc<Agent>) -> Router {
     let all = from_fn_with_state(Arc::clone(&agent), require_full_membership);
     let observed = agent.observer.router();
     let router = guarded(refuse_undeclared_parameters(bruit_http::router(routes(), Arc::clone(&agent)).merge(observed)));
-    let gate = from_fn_with_state(Arc::clone(&agent), lifecycle::gate);
+    let gate = from_fn_with_state(Arc::clone(&agent), gate::gate);
     agent.http.access.protect(router.layer(gate).layer(all), Requirement::of)
 }
 
 /// Returns whether `path` is `prefix` or lies below it.
-pub(crate) fn is_below(path: &str, prefix: &str) -> bool {
-    path.strip_prefix(prefix).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+fn is_below(path: &str, prefix: &str) -> bool {
+    let mut segments = path.split('/');
+    prefix.split('/').all(|expected| segments.next().is_some_and(|segment| expected == segment || expected == "*"))
+}
+
+/// Returns the rules that the features declare for a path.
+fn rules(path: &str) -> Vec<Rule> {
+    let declared = FEATURES.iter().flat_map(|feature| feature.paths);
+    declared.filter(|(prefix, _)| is_below(path, prefix)).flat_map(|(_, rules)| *rules).copied().collect()
 }
 
 /// Rejects requests that require full membership if the agent uses partial membership.
 async fn require_full_membership(State(agent): State<Arc<Agent>>, request: Request, next: Next) -> Response {
-    let path = request.uri().path();
-    let restricted = FEATURES.iter().flat_map(|feature| feature.full_membership_paths).find(|x| is_below(path, x.0));
-    match restricted.filter(|_| agent.settings().membership == Membership::Partial) {
-        Some((_, feature)) => Problem::from(CallError::Partial(feature)).into_response(),
-        None => next.run(request).await,
+    if agent.loaded().settings.membership == Membership::Partial {
+        for rule in rules(request.uri().path()) {
+            if let Rule::FullMembership(subject) = rule {
+                return Problem::from(CallError::Partial(subject)).into_response();
+            }
+        }
     }
+    next.run(request).await
 }

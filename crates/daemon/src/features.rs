@@ -1,39 +1,50 @@
 //! The agent's features. Each folder holds one feature's routes, settings, metrics, health checks and tasks, and describes them
-//! in a [`Feature`].
+//! in a [`Feature`]. The modules are private, so the rest of the crate reaches them only through [`FEATURES`].
 
 #![allow(clippy::ptr_arg, reason = "all setting parsers share one signature, and some of them resize the vector")]
 
-pub(crate) mod access;
-pub(crate) mod aggregate;
-pub(crate) mod dns;
-pub(crate) mod encryption;
-pub(crate) mod events;
-pub(crate) mod failure_detection;
-pub(crate) mod health;
-pub(crate) mod history;
-pub(crate) mod http;
-pub(crate) mod kv;
-pub(crate) mod lifecycle;
-pub(crate) mod membership;
-pub(crate) mod network;
-pub(crate) mod process;
-pub(crate) mod query;
-pub(crate) mod ring;
-pub(crate) mod service;
-pub(crate) mod state;
-pub(crate) mod storage;
-pub(crate) mod tags;
+mod access;
+mod aggregate;
+mod dns;
+mod encryption;
+mod events;
+mod failure_detection;
+mod health;
+mod history;
+mod http;
+mod kv;
+mod lifecycle;
+mod membership;
+mod network;
+mod process;
+mod query;
+mod ring;
+mod service;
+mod state;
+mod storage;
+mod tags;
 
 use crate::agent::Agent;
+use crate::api::Rule;
 use crate::health::{Freshness, Health};
+use crate::launch::Launch;
 use crate::metrics::Exposition;
 use crate::settings::{Fault, Setting, Settings, Values};
+use crate::type_map::TypeMap;
 use bruit::{Builder, CallError, Node, Stopped};
 use bruit_http::{Problem, Routes};
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, LocalBoxFuture};
+use std::any::Any;
 use std::future::ready;
-use std::net::SocketAddr;
 use std::sync::Arc;
+
+/// The items of features that the command line uses.
+pub(crate) mod exports {
+    pub use super::access::tokens::token_table;
+    pub use super::aggregate::function as aggregate_fn;
+    pub use super::events::Dissemination;
+    pub use super::kv::change as kv;
+}
 
 /// All features. Hooks run in this order, which is also the order of the metrics and of the settings. A reload stops at the first
 /// failure, so features whose reload can fail come first.
@@ -63,25 +74,34 @@ pub(crate) const FEATURES: &[Feature] = &[
 
 /// The future of an asynchronous hook.
 type Hook<'a, E> = BoxFuture<'a, Result<(), E>>;
+/// The future of a step of the start, whose failure ends the agent.
+type Step<'a> = LocalBoxFuture<'a, anyhow::Result<()>>;
 
-/// A feature's contributions to the agent. A feature takes those that it does not need from [`Feature::EMPTY`].
+/// A feature's contributions to the agent. A feature takes those that it does not need from [`Feature::EMPTY`]. A start
+/// runs the hooks from `complete` to `spawn` in this order.
 pub(crate) struct Feature {
     /// Returns its HTTP routes.
     pub(crate) routes: fn() -> Routes<Arc<Agent>>,
-    /// The path prefixes that require full membership, each with a name for the error message.
-    pub(crate) full_membership_paths: &'static [(&'static str, &'static str)],
-    /// The path prefixes whose answers depend on the whole cluster. Requests to them wait while the agent starts.
-    pub(crate) cluster_paths: &'static [&'static str],
+    /// The rules for the requests at or below each path. The segment `*` matches any segment.
+    pub(crate) paths: &'static [(&'static str, &'static [Rule])],
     /// Its rows of the settings table.
     pub(crate) settings: &'static [Setting],
+    /// Reads the files that its settings name, once all layers are merged. On a reload, it also gets the settings in effect.
+    pub(crate) complete: fn(&mut Settings, &Values, Option<&Settings>) -> Result<(), Fault>,
     /// Returns the conflicts between settings that prevent the agent from starting.
     pub(crate) errors: fn(&Settings, &Values) -> Vec<Fault>,
     /// Returns the likely mistakes in the settings.
     pub(crate) warnings: fn(&Settings, &Values) -> Vec<Fault>,
-    /// Configures the node. The last argument is the bound address of `forward`.
-    pub(crate) configure: fn(Builder, &Settings, Option<SocketAddr>) -> Builder,
-    /// Prepares the started node, before the first request is served.
-    pub(crate) prepare: for<'a> fn(&'a Node) -> Hook<'a, CallError>,
+    /// Reads its files in the data directory, and may block. A failure counts as invalid settings.
+    pub(crate) restore: fn(&mut Launch) -> Result<(), String>,
+    /// Binds its sockets.
+    pub(crate) listen: for<'a> fn(&'a mut Launch) -> Step<'a>,
+    /// Does the work that must precede the node's first announcement and the first request.
+    pub(crate) prepare: for<'a> fn(&'a mut Launch) -> Step<'a>,
+    /// Configures the node, given the state of the launch. It runs once for each port that the agent tries.
+    pub(crate) configure: fn(Builder, &Settings, &TypeMap) -> Builder,
+    /// Takes over the started node and adds the state for [`Agent::state`], before the API is served.
+    pub(crate) start: for<'a> fn(&'a mut Launch, &'a Node) -> Step<'a>,
     /// Starts its background tasks.
     pub(crate) spawn: fn(&Arc<Agent>),
     /// Returns the reasons that the running agent cannot take valid settings. It runs before any of them is applied.
@@ -98,17 +118,26 @@ impl Feature {
     /// A feature that contributes nothing.
     const EMPTY: Feature = Feature {
         routes: Vec::new,
-        full_membership_paths: &[],
-        cluster_paths: &[],
+        paths: &[],
         settings: &[],
+        complete: |_, _, _| Ok(()),
         errors: |_, _| Vec::new(),
         warnings: |_, _| Vec::new(),
-        configure: |node, _, _| node,
+        restore: |_| Ok(()),
+        listen: |_| Box::pin(ready(Ok(()))),
         prepare: |_| Box::pin(ready(Ok(()))),
+        configure: |node, _, _| node,
+        start: |_, _| Box::pin(ready(Ok(()))),
         spawn: |_| (),
         reload_errors: |_, _| Vec::new(),
         reload: |_, _, _| Box::pin(ready(Ok(()))),
         health: |_, _, _| Box::pin(ready(Ok(()))),
         metrics: |_, _| Box::pin(ready(Ok(()))),
     };
+}
+
+/// The `start` hook of a feature whose state begins with its default.
+fn add_state<'a, T: Any + Default + Send + Sync>(launch: &'a mut Launch, _: &'a Node) -> Step<'a> {
+    launch.state.insert(Arc::<T>::default());
+    Box::pin(ready(Ok(())))
 }

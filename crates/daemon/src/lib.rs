@@ -3,10 +3,12 @@
 mod agent;
 mod api;
 mod cgroup;
+mod contact;
 mod control;
 mod data_file;
 mod features;
 mod health;
+mod launch;
 mod log;
 mod memory_limit;
 mod metrics;
@@ -19,10 +21,10 @@ mod signals;
 pub mod socket_path;
 mod startup;
 mod supervisor;
+mod type_map;
 
 pub use api::{refuse_undeclared_parameters, routes};
-pub use features::aggregate::function as aggregate_fn;
-pub use features::kv::change as kv;
+pub use features::exports::*;
 pub use metrics::{Exposition, escaped};
 
 use agent::{Agent, Phase};
@@ -30,15 +32,13 @@ use anyhow::{Context, Result, anyhow};
 use bruit::stacks::lifecycle::Departure;
 use bruit::{Node, StartError, Starting, lifecycle};
 use bruit_http::{ConnectionLimit, Listener, SHUTDOWN_GRACE_PERIOD, Server, connections};
-use features::access::Http;
-use features::dns::DnsServer;
-use features::{FEATURES, encryption, service, tags};
+use features::FEATURES;
 use futures_util::future::join_all;
+use launch::{Launch, Permanent, bind_http};
 use monitoring::Monitoring;
 use sd_notify::NotifyState;
-use settings::{AgentOptions, Loaded, PORT, Settings};
+use settings::{AgentOptions, Loaded, PORT};
 use std::io::ErrorKind;
-use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -81,13 +81,13 @@ pub fn run(options: AgentOptions, colours: bool) -> Result<ExitCode> {
     let log = log::Log::start(&loaded.settings, colours).context("cannot start the logger")?;
     let log_guard = log.flush_guard();
     reload::log_faults(&loaded.warnings);
-    let restored = match Restored::read(&loaded.settings) {
-        Ok(restored) => restored,
+    let launch = match restore(&loaded) {
+        Ok(launch) => launch,
         Err(message) => return Ok(log_guard.fatal(&anyhow!(message), BAD_CONFIG.into())),
     };
     // A single thread is enough for a few gossip packets per second, and each extra thread costs a stack and a heap arena.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let done = run_on(&runtime, options, loaded, log, restored);
+    let done = run_on(&runtime, options, loaded, log, launch);
     // Do not wait for DNS lookups that are still in progress.
     runtime.shutdown_background();
     supervisor::finish();
@@ -96,79 +96,65 @@ pub fn run(options: AgentOptions, colours: bool) -> Result<ExitCode> {
             Some(StartError::DataLater { .. }) => true,
             // A full or failing disk may recover, so a service manager should retry.
             Some(StartError::Data { source, .. }) => UNUSABLE_PATH.contains(&source.kind()),
-            _ => error.downcast_ref().is_some_and(service::RestoreError::is_permanent),
+            _ => error.is::<Permanent>(),
         };
         log_guard.fatal(&error, if is_permanent { BAD_CONFIG.into() } else { ExitCode::FAILURE })
     }))
 }
 
-/// What commands have changed and saved in the data directory. It overrides the settings.
-struct Restored {
-    tags: tags::Restored,
-    keys: encryption::Restored,
-}
-
-impl Restored {
-    fn read(settings: &Settings) -> Result<Restored, String> {
-        Ok(Restored { tags: tags::Restored::read(settings)?, keys: encryption::Restored::read(settings)? })
+/// Begins the start with what commands have changed and saved in the data directory.
+fn restore(loaded: &Loaded) -> Result<Launch, String> {
+    let mut launch = Launch { settings: loaded.settings.clone(), ..Launch::default() };
+    for feature in FEATURES {
+        (feature.restore)(&mut launch)?;
     }
-
-    /// Returns the settings with which the node starts.
-    fn apply(&self, settings: &Settings) -> Settings {
-        Settings { tags: self.tags.tags.clone(), keys: self.keys.ring(settings), ..settings.clone() }
-    }
+    Ok(launch)
 }
 
 /// The agent's listeners. They are bound before the node starts, so a failure is known before other members see it.
 struct Listening {
+    launch: Launch,
     socket: PathBuf,
-    http: Http,
-    forward: Option<TcpListener>,
     monitoring: Option<Monitoring>,
-    servers: Vec<Server>,
-    dns: Option<Arc<DnsServer>>,
     /// Passes the API routes to the servers once the agent has started.
     routes: watch::Sender<Option<axum::Router>>,
 }
 
-fn run_on(runtime: &Runtime, options: AgentOptions, loaded: Loaded, log: log::Log, restored: Restored) -> Result<ExitCode> {
+fn run_on(runtime: &Runtime, options: AgentOptions, loaded: Loaded, log: log::Log, launch: Launch) -> Result<ExitCode> {
     // Install the handlers first, so that a signal that arrives during startup is handled afterwards.
     let signals = runtime.block_on(async { signals::Signals::new() }).context("cannot listen for signals")?;
-    let (node, mut listening, services) = runtime.block_on(open(restored.apply(&loaded.settings)))?;
-    let (node, restored) = (startup::load(runtime, node), (restored, services));
+    let (node, mut listening) = runtime.block_on(open(launch))?;
+    let node = startup::load(runtime, node);
     runtime.block_on(async {
-        let outcome =
-            async { serve(node?.start_now().await?, &mut listening, signals, options, loaded, log, restored).await }.await;
+        let outcome = async { serve(node?.start_now().await?, &mut listening, signals, options, loaded, log).await }.await;
         drop(listening.routes);
         let monitoring = join_all(listening.monitoring.map(Monitoring::stop));
-        tokio::join!(join_all(listening.servers.into_iter().map(Server::stop)), monitoring);
+        tokio::join!(join_all(listening.launch.servers.into_iter().map(Server::stop)), monitoring);
         remove_socket(&listening.socket);
         outcome
     })
 }
 
-/// Binds all sockets, runs the first checks of the services, and starts responding to health probes.
-async fn open(mut settings: Settings) -> Result<(Starting, Listening, service::Restored)> {
+/// Binds all sockets, prepares the features, and starts responding to health probes.
+async fn open(mut launch: Launch) -> Result<(Starting, Listening)> {
     let limit = ConnectionLimit::new(connections());
-    let (http, forward) = (listen(&settings.http).await?, listen(&settings.ring.forward).await?);
-    let metrics = listen(&settings.metrics).await?;
-    let dns = DnsServer::start(&settings.dns)?;
-    let at = http.as_ref().map(TcpListener::local_addr).transpose()?;
-    let serves = forward.as_ref().map(TcpListener::local_addr).transpose()?;
-    let services = service::Restored::start(&settings, at.into_iter().chain(serves).collect()).await?;
-    settings.services.initial = services.services();
-    let node = bind(&settings, serves).await?;
-    let state = Http::new(at, &settings);
+    let http = launch.listen(launch.settings.http.clone()).await?;
+    launch.http.address = http.as_ref().map(TcpListener::local_addr).transpose()?;
+    let metrics = bind_http(&launch.settings.metrics).await?;
+    for feature in FEATURES {
+        (feature.listen)(&mut launch).await?;
+    }
+    for feature in FEATURES {
+        (feature.prepare)(&mut launch).await?;
+    }
+    let node = bind(&launch).await?;
     let socket = socket_path::socket(&socket_path::folder(), node.name());
     let control = Listener::Unix(control::bind(&socket).await?, socket.clone());
-    let (router, routes) = startup::router(&state.access);
-    let listeners = [Some(control), http.map(|socket| state.listener(socket))].into_iter().flatten();
-    let servers = listeners.map(|at| Server::start(at, Arc::clone(&limit), router.clone(), SHUTDOWN_GRACE_PERIOD)).collect();
-    Ok((
-        node,
-        Listening { socket, http: state, forward, monitoring: metrics.map(Monitoring::start), servers, dns, routes },
-        services,
-    ))
+    let (router, routes) = startup::router(&launch.http.access);
+    for listener in [Some(control), http.map(|socket| launch.http.listener(socket))].into_iter().flatten() {
+        launch.servers.push(Server::start(listener, Arc::clone(&limit), router.clone(), SHUTDOWN_GRACE_PERIOD));
+    }
+    Ok((node, Listening { launch, socket, monitoring: metrics.map(Monitoring::start), routes }))
 }
 
 async fn serve(
@@ -178,40 +164,29 @@ async fn serve(
     options: AgentOptions,
     loaded: Loaded,
     log: log::Log,
-    (restored, services): (Restored, service::Restored),
 ) -> Result<ExitCode> {
     // Subscribe before the first `await`, at which the node starts delivering events.
     let events = bruit_observer::Observer::source(&node);
     for feature in FEATURES {
-        (feature.prepare)(&node).await?;
+        (feature.start)(&mut listening.launch, &node).await?;
     }
-    let tags = tags::AgentTags::new(node.clone(), &loaded.settings, restored.tags).await;
-    let keys = encryption::AgentKeys::start(node.clone(), &loaded.settings, restored.keys).await?;
-    let services = service::Registry::start(&node, loaded.settings.data_dir.as_deref(), services).await;
-    let agent = Arc::new(Agent::new(node, options, loaded, log, (tags, keys), services, listening.http.clone()));
+    let agent = Arc::new(Agent::new(node, options, loaded, log, &listening.launch));
     listening.routes.send_replace(Some(api::router(Arc::clone(&agent))));
     listening.monitoring.iter().for_each(|monitoring| monitoring.attach(&agent));
-    listening.dns.iter().for_each(|dns| dns.attach(&agent));
-    if let (Some(listener), Some(forwarder)) = (listening.forward.take(), &agent.forwarder) {
-        listening.servers.push(forwarder.serve(listener, &agent.loaded().settings));
-    }
     if let Some(damage) = agent.node.damage() {
         warn!(target: LOG, %damage, "the data directory contains damaged data");
     }
     info!(target: LOG, node = agent.node.name(), bound = %agent.node.local_addr(), control = %listening.socket.display(), "agent started");
     tokio::spawn(Arc::clone(&agent).record_events(events));
-    FEATURES.iter().for_each(|feature| (feature.spawn)(&agent));
+    for feature in FEATURES {
+        (feature.spawn)(&agent);
+    }
     tokio::spawn(signals.handle(Arc::clone(&agent)));
     supervisor::notify(&[NotifyState::Ready]);
     tokio::spawn(supervisor::report_status(Arc::clone(&agent)));
     let left = run_until_exit(&agent).await;
     agent.phase.send_replace(Phase::Gone);
     left.map(|()| ExitCode::SUCCESS)
-}
-
-async fn listen(at: &Option<String>) -> Result<Option<TcpListener>> {
-    let Some(at) = at else { return Ok(None) };
-    Ok(Some(TcpListener::bind(at).await.with_context(|| format!("cannot serve HTTP at {at}"))?))
 }
 
 /// Waits until the agent must exit, then shuts the node down. Fails if the exit was not requested or the handover failed.
@@ -279,17 +254,17 @@ fn remove_socket(socket: &std::path::Path) {
 }
 
 /// Binds the node to the configured address, or to the first free port.
-async fn bind(settings: &Settings, serves: Option<SocketAddr>) -> Result<Starting> {
+async fn bind(launch: &Launch) -> Result<Starting> {
     let host = hostname();
-    let at = match &settings.bind {
-        Some((at, Some(port))) => return Ok(open_node(settings, format!("{at}:{port}"), &host, serves).await?),
+    let at = match &launch.settings.bind {
+        Some((at, Some(port))) => return Ok(open_node(launch, format!("{at}:{port}"), &host).await?),
         Some((at, None)) => at,
         None => "127.0.0.1",
     };
     for port in PORT..PORT + PORT_ATTEMPTS {
         // The first agent on a machine uses the host name. Later ones append their port to keep the name unique.
         let name = if port == PORT { host.clone() } else { format!("{host}-{port}") };
-        match open_node(settings, format!("{at}:{port}"), &name, serves).await {
+        match open_node(launch, format!("{at}:{port}"), &name).await {
             Err(StartError::InUse { .. }) => {}
             started => return Ok(started?),
         }
@@ -297,9 +272,9 @@ async fn bind(settings: &Settings, serves: Option<SocketAddr>) -> Result<Startin
     Err(anyhow!("ports {PORT} to {} on {at} are all in use: specify a port with --bind", PORT + PORT_ATTEMPTS - 1))
 }
 
-async fn open_node(settings: &Settings, bind: String, name: &str, serves: Option<SocketAddr>) -> Result<Starting, StartError> {
+async fn open_node(Launch { settings, state, .. }: &Launch, bind: String, name: &str) -> Result<Starting, StartError> {
     let node = Node::bind(bind).name(settings.node.as_deref().unwrap_or(name)).label(&settings.label);
-    FEATURES.iter().fold(node, |node, feature| (feature.configure)(node, settings, serves)).open().await
+    FEATURES.iter().fold(node, |node, feature| (feature.configure)(node, settings, state)).open().await
 }
 
 /// Returns the machine's host name.

@@ -111,7 +111,7 @@ fn merge_reloadable(running: &Loaded, read: Loaded) -> Loaded {
     let mut next = running.clone();
     SETTINGS.iter().filter_map(|setting| setting.reload).for_each(|reload| reload(&mut next.settings, &read.settings));
     next.tags = read.tags;
-    next.schemas = read.schemas;
+    next.tables = read.tables;
     next.values.retain(|x| x.0.reload.is_none());
     next.values.extend(read.values.into_iter().filter(|x| x.0.reload.is_some()));
     next.values.sort_by_key(|x| SETTINGS.iter().position(|k| k.name == x.0.name));

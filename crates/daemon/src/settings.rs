@@ -20,7 +20,6 @@ mod table;
 mod text;
 pub(crate) mod value;
 
-pub use crate::features::events::Dissemination;
 pub(crate) use address::{PORT, seed};
 pub use fault::Faults;
 pub(crate) use fault::{Fault, Invalid, Location, invalid, nearest};
@@ -28,20 +27,23 @@ pub use flags::AgentOptions;
 pub(crate) use guard::{Running, is_loopback};
 pub(crate) use read::log_filter;
 pub use secrets::{TOKEN_PREFIX, redact};
-pub(crate) use setting::{Setting, Shape};
+pub(crate) use setting::{Setting, Shape, Tables};
 pub(crate) use table::{ENCRYPT_MODES, MEMBERSHIPS, PROFILES, SETTINGS, word};
 pub use text::read_text;
 pub(crate) use value::{normalize_number, parse_duration};
 
-use crate::features::{FEATURES, access, aggregate, dns, events, ring, service};
+use crate::features::FEATURES;
 use crate::memory_limit::MemoryLimit;
+use crate::type_map::TypeMap;
 use anyhow::Result;
-use bruit::{Encrypt, KeyRing, Membership, Profile, Schema, StateConfig};
+use bruit::{Encrypt, KeyRing, Membership, Profile};
+use std::any::Any;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fmt;
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 use tracing_subscriber::filter::Targets;
 
@@ -74,30 +76,16 @@ pub(crate) struct Settings {
     pub(crate) data_dir: Option<PathBuf>,
     /// The TCP address on which the HTTP API is served in addition to the control socket.
     pub(crate) http: Option<String>,
-    /// The certificate and the tokens of that address.
-    pub(crate) access: access::AccessSettings,
     /// The TCP address on which only the metrics and the probes are served.
     pub(crate) metrics: Option<String>,
     pub(crate) log: LogFilter,
     pub(crate) log_json: bool,
     /// The time limit of a graceful leave, after which the agent exits even without an acknowledgement.
     pub(crate) leave_within: Duration,
-    /// The settings of the ring and of request forwarding.
-    pub(crate) ring: ring::RingSettings,
-    /// The settings of the DNS server.
-    pub(crate) dns: dns::DnsSettings,
-    /// The event dissemination settings.
-    pub(crate) events: events::EventSettings,
-    /// The gossip and failure detector settings of endpoint state.
-    pub(crate) state: StateConfig,
-    /// The standing queries and gauge schemas.
-    pub(crate) aggregate: aggregate::AggregateSettings,
-    /// The key-value store's settings, including its size limit.
-    pub(crate) kv: bruit::kv::Config,
-    /// The services of the file, and the stale time.
-    pub(crate) services: service::ServiceSettings,
     /// The memory that this process may use, which is detected and not configured.
     pub(crate) memory_limit: Option<MemoryLimit>,
+    /// The settings of the features.
+    features: TypeMap,
 }
 
 impl Settings {
@@ -106,13 +94,13 @@ impl Settings {
         self.encrypt.unwrap_or(if self.keys.is_some() { Encrypt::Require } else { Encrypt::Off })
     }
 
-    /// Returns the schemas of a schema setting, keyed by the state key or gauge name as it is written in the file.
-    pub(crate) fn schemas(&self, key: &Setting) -> BTreeMap<String, &Schema> {
-        let (state, numbers) = (&self.state.schemas, &self.aggregate.schemas);
-        match key.name {
-            "aggregate.schema" => numbers.iter().map(|(name, schema)| (name.to_string(), schema)).collect(),
-            _ => state.iter().map(|(key, schema)| (key.to_string(), schema)).collect(),
-        }
+    /// Returns the settings of a feature.
+    pub(crate) fn get<T: Any + Default + Send + Sync>(&self) -> Arc<T> {
+        self.features.get().unwrap_or_default()
+    }
+
+    pub(crate) fn edit<T: Any + Clone + Default + Send + Sync>(&mut self) -> &mut T {
+        self.features.make_mut()
     }
 
     fn key_ids(&self) -> Vec<bruit::KeyId> {
@@ -160,12 +148,12 @@ pub(crate) struct Value {
 #[derive(Clone, Debug)]
 pub struct Loaded {
     pub(crate) settings: Settings,
-    /// The effective value of each setting except tags and schemas, in the order of [`SETTINGS`].
+    /// The effective value of each setting except tags and tables, in the order of [`SETTINGS`].
     pub(crate) values: Vec<(&'static Setting, Value)>,
     /// The origin of each tag.
     pub(crate) tags: BTreeMap<String, Origin>,
-    /// The origin of each schema, service and token, keyed by setting name and then by the name of its table.
-    pub(crate) schemas: BTreeMap<(&'static str, String), Origin>,
+    /// The origin of each table of a [`Shape::Tables`] setting, keyed by setting name and then by the name of the table.
+    pub(crate) tables: BTreeMap<(&'static str, String), Origin>,
     /// Likely mistakes that do not prevent the agent from starting.
     pub(crate) warnings: Vec<Fault>,
 }
@@ -181,7 +169,7 @@ impl Loaded {
     /// Returns one line for each reason that these settings would fail on this machine as this user. These are not errors,
     /// because settings are often checked for another machine. May block on DNS.
     pub fn local_obstacles(&self) -> Vec<String> {
-        startable::local_obstacles(&self.settings)
+        startable::local_obstacles(&self.settings, &self.values)
     }
 
     /// Returns the value of a setting, if it is set.
@@ -196,18 +184,12 @@ impl Loaded {
 
     /// Returns whether a setting has the same value in `self` and `other`, regardless of its origin.
     pub(crate) fn same_value(&self, other: &Loaded, key: &Setting) -> bool {
-        // The keys can change while the file's path stays the same.
-        if key.name == "key_file" && self.settings.key_ids() != other.settings.key_ids() {
-            return false;
-        }
-        if key.name == "tls_cert" && self.settings.access.certificate != other.settings.access.certificate {
+        if key.same_contents.is_some_and(|is_same| !is_same(&self.settings, &other.settings)) {
             return false;
         }
         match key.shape {
-            Shape::Tokens => self.settings.access.tokens == other.settings.access.tokens,
             Shape::Table => self.settings.tags == other.settings.tags,
-            Shape::Schemas => self.settings.schemas(key) == other.settings.schemas(key),
-            Shape::Services => self.settings.services.configured == other.settings.services.configured,
+            Shape::Tables(tables) => (tables.list)(&self.settings) == (tables.list)(&other.settings),
             Shape::Text | Shape::Word | Shape::List | Shape::Number => {
                 self.value(key).map(|v| &v.texts) == other.value(key).map(|v| &v.texts)
             }
@@ -231,14 +213,15 @@ fn load_with(options: &AgentOptions, running: Option<&Running>, variables: Vec<(
     layers.push(options.layer());
     let mut settings = Settings { memory_limit: MemoryLimit::detect(), ..Settings::default() };
     let mut effective: BTreeMap<&str, (&'static Setting, Value)> = BTreeMap::new();
-    let (mut tags, mut schemas) = (BTreeMap::new(), BTreeMap::new());
+    let mut tags = BTreeMap::new();
+    let mut tables = BTreeMap::new();
     for (key, mut value) in layers.into_iter().flatten() {
         match (key.apply)(&mut settings, &mut value.texts) {
-            Ok(()) if key.shape == Shape::Table => {
+            Ok(()) if matches!(key.shape, Shape::Table) => {
                 let names = value.texts.iter().filter_map(|text| value::decode_tag(text));
                 tags.extend(names.map(|(name, _)| (name.to_owned(), value.origin.clone())));
             }
-            Ok(()) if key.shape.is_tables() => drop(schemas.insert((key.name, value.texts[0].clone()), value.origin)),
+            Ok(()) if key.shape.is_tables() => drop(tables.insert((key.name, value.texts[0].clone()), value.origin)),
             Ok(()) => drop(effective.insert(key.name, (key, value))),
             Err(invalid) => faults.add(invalid.at(value.at)),
         }
@@ -249,8 +232,10 @@ fn load_with(options: &AgentOptions, running: Option<&Running>, variables: Vec<(
         None => {}
     }
     let values: Vec<_> = SETTINGS.iter().filter_map(|key| effective.remove(key.name)).collect();
-    if let Err(fault) = settings.access.complete(&values, running.map(|running| &running.access)) {
-        faults.add(fault);
+    for feature in FEATURES {
+        if let Err(fault) = (feature.complete)(&mut settings, &values, running.map(|running| &running.settings)) {
+            faults.add(fault);
+        }
     }
     warnings.extend(FEATURES.iter().flat_map(|feature| (feature.warnings)(&settings, &values)));
     FEATURES.iter().flat_map(|feature| (feature.errors)(&settings, &values)).for_each(|fault| faults.add(fault));
@@ -262,7 +247,7 @@ fn load_with(options: &AgentOptions, running: Option<&Running>, variables: Vec<(
         }
     }
     let warnings = warnings.into_iter().map(Fault::redacted).collect();
-    if faults.is_empty() { Ok(Loaded { settings, values, tags, schemas, warnings }) } else { Err(faults) }
+    if faults.is_empty() { Ok(Loaded { settings, values, tags, tables, warnings }) } else { Err(faults) }
 }
 
 /// Returns the path of the configuration file, from `--config` or `BRUIT_CONFIG`.
@@ -270,12 +255,13 @@ pub(crate) fn config_path(options: &AgentOptions) -> Option<PathBuf> {
     options.config.clone().or_else(|| std::env::var_os("BRUIT_CONFIG").filter(|path| !path.is_empty()).map(PathBuf::from))
 }
 
-/// The effective value of each setting except tags and schemas.
+/// The effective value of each setting except tags and tables.
 pub(crate) type Values = [(&'static Setting, Value)];
 
-/// Returns where the setting `name` was given.
-pub(crate) fn location(values: &Values, name: &str) -> Location {
-    values.iter().find(|x| x.0.name == name).map_or_else(|| Location::Argument(name.into()), |x| x.1.at.clone())
+/// Returns an error or warning at the place where the setting `name` was given.
+pub(crate) fn fault(values: &Values, name: &str, message: impl Into<String>, help: &str) -> Fault {
+    let at = values.iter().find(|x| x.0.name == name).map_or_else(|| Location::Argument(name.into()), |x| x.1.at.clone());
+    Fault { message: message.into(), at, help: Some(help.into()) }
 }
 
 type Layer = Vec<(&'static Setting, Value)>;
@@ -318,7 +304,7 @@ fn environment(all: impl Iterator<Item = (String, OsString)>, faults: &mut Fault
         let text = text.to_string_lossy().into_owned();
         let texts = match key.shape {
             Shape::Text | Shape::Word | Shape::Number => vec![text],
-            Shape::List | Shape::Table | Shape::Schemas | Shape::Services | Shape::Tokens => {
+            Shape::List | Shape::Table | Shape::Tables(_) => {
                 text.split(',').map(str::trim).filter(|t| !t.is_empty()).map(str::to_owned).collect()
             }
         };

@@ -4,7 +4,7 @@ use super::fault::{Fault, Faults, Location, nearest};
 use super::secrets::find_private_key;
 use super::text::{Text, read_bytes};
 use super::value::{normalize_number, same_name, tag};
-use super::{Layer, Origin, SETTINGS, Setting, Shape, Value};
+use super::{Layer, Origin, SETTINGS, Setting, Shape, Tables, Value};
 use std::ops::Range;
 use std::path::Path;
 use toml::Spanned;
@@ -115,9 +115,8 @@ impl Parser<'_> {
             let name = format!("{section}{}", word.get_ref());
             let at = self.at(word.span());
             match (SETTINGS.iter().find(|k| same_name(k.name, &name)), value.get_ref()) {
-                (Some(key), DeValue::Table(all)) if key.shape == Shape::Services => self.services(key, all),
-                (Some(key), DeValue::Table(all)) if key.shape.is_tables() => self.tables(key, all),
-                (Some(key), DeValue::Table(all)) if key.shape == Shape::Table => self.tags(key, all, value, &at),
+                (Some(key @ Setting { shape: Shape::Tables(tables), .. }), DeValue::Table(all)) => self.tables(key, tables, all),
+                (Some(key @ Setting { shape: Shape::Table, .. }), DeValue::Table(all)) => self.tags(key, all, value, &at),
                 (Some(key), _) => self.key(key, value, &at),
                 (None, DeValue::Table(all)) if is_section(&name) => self.table(&format!("{name}."), all),
                 // Recovery from a syntax error can produce empty keys that the user never wrote.
@@ -178,51 +177,39 @@ impl Parser<'_> {
         }
     }
 
-    /// Reads each schema or token as a separate value with its own location. It holds the key, then the fields as `name=value`.
-    fn tables(&mut self, key: &'static Setting, all: &DeTable<'_>) {
-        for (word, value) in all {
-            let at = self.at(word.span());
-            let origin = Origin::File { path: self.path.into(), line: at.line() };
-            let Some(table) = value.get_ref().as_table() else {
-                self.wrong_type(key.name, key.shape, value);
-                continue;
-            };
-            let mut all = vec![word.get_ref().to_string()];
-            for (name, value) in table {
-                let raw = match value.get_ref() {
-                    DeValue::Array(items) => items.iter().map(|item| scalar_text(self.text, item)).collect(),
-                    _ => texts(self.text, Shape::Number, value),
-                };
-                match raw {
-                    Some(raw) => all.extend(raw.into_iter().map(|text| format!("{}={text}", name.get_ref()))),
-                    None => self.wrong_type(name.get_ref(), Shape::Number, value),
-                }
-            }
-            self.layer.push((key, Value { texts: all, origin, at }));
-        }
-    }
-
-    /// Reads each service as a separate value, like a schema. Each of its tags is a field `tags=key=value`.
-    fn services(&mut self, key: &'static Setting, all: &DeTable<'_>) {
+    /// Reads each table as a separate value with its own location. It holds the name, then the fields as `field=value`.
+    fn tables(&mut self, key: &'static Setting, tables: &Tables, all: &DeTable<'_>) {
         for (name, value) in all {
             let Some(fields) = value.get_ref().as_table() else {
                 self.wrong_type(key.name, key.shape, value);
                 continue;
             };
-            let mut all = vec![name.get_ref().to_string()];
+            let mut texts = vec![name.get_ref().to_string()];
             for (field, value) in fields {
-                let (field, mut values) = (field.get_ref(), Vec::new());
-                let shape = if same_name(field, "tags") { Shape::Table } else { Shape::Word };
-                match (value.get_ref(), texts(self.text, shape, value)) {
-                    (DeValue::Table(tags), _) if shape == Shape::Table => self.tag("", tags, &mut values),
-                    (_, Some(texts)) => values = texts,
-                    (_, None) => self.wrong_type(field, shape, value),
-                }
-                all.extend(values.into_iter().map(|text| format!("{field}={text}")));
+                let field = field.get_ref();
+                let values = self.field(field, (tables.field_shape)(field), value);
+                texts.extend(values.into_iter().map(|text| format!("{field}={text}")));
             }
             let at = self.at(name.span());
-            self.layer.push((key, Value { texts: all, origin: Origin::File { path: self.path.into(), line: at.line() }, at }));
+            self.layer.push((key, Value { texts, origin: Origin::File { path: self.path.into(), line: at.line() }, at }));
         }
+    }
+
+    /// Returns the values of one field of a table.
+    fn field(&mut self, name: &str, shape: Shape, value: &Spanned<DeValue<'_>>) -> Vec<String> {
+        let values = match (shape, value.get_ref()) {
+            (Shape::Table, DeValue::Table(tags)) => {
+                let mut values = Vec::new();
+                self.tag("", tags, &mut values);
+                Some(values)
+            }
+            (Shape::Number, DeValue::Array(items)) => items.iter().map(|item| scalar_text(self.text, item)).collect(),
+            _ => texts(self.text, shape, value),
+        };
+        if values.is_none() {
+            self.wrong_type(name, shape, value);
+        }
+        values.unwrap_or_default()
     }
 
     fn wrong_type(&mut self, name: &str, shape: Shape, value: &Spanned<DeValue<'_>>) {
@@ -236,9 +223,7 @@ impl Parser<'_> {
             Shape::List => ("a list of strings", format!("{name} = [\"...\"]")),
             Shape::Number => ("a number", format!("{name} = 1")),
             Shape::Table => ("a table of strings", format!("{name} = {{ key = \"value\" }}")),
-            Shape::Services => ("a table for each service", format!("[{name}.web]")),
-            Shape::Schemas => ("tables of strings, numbers and lists of strings", format!("[{name}.load]")),
-            Shape::Tokens => ("a table for each token", format!("[{name}.NAME]")),
+            Shape::Tables(tables) => (tables.expected, format!("[{name}.{}]", tables.example)),
         };
         let message = format!("`{name}` expects {expected}, found {}", value.get_ref().type_str());
         self.faults.add(Fault { message, at: self.at(value.span()), help: Some(format!("write `{example}`")) });
@@ -277,7 +262,7 @@ fn texts(text: &str, shape: Shape, value: &Spanned<DeValue<'_>>) -> Option<Vec<S
     };
     match (shape, value.get_ref()) {
         (Shape::List | Shape::Table, DeValue::Array(all)) => all.iter().map(one).collect(),
-        (Shape::Table | Shape::Schemas | Shape::Services | Shape::Tokens, _) => None,
+        (Shape::Table | Shape::Tables(_), _) => None,
         _ => one(value).map(|text| vec![text]),
     }
 }

@@ -2,8 +2,7 @@
 //! a key or an explicit `encrypt = "off"`.
 
 use super::fault::{Fault, Location};
-use super::{Loaded, Origin, Setting, Settings, Value, address};
-use crate::features::access::AccessSettings;
+use super::{Loaded, Origin, Settings, Values, address};
 use bruit::Encrypt;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 
@@ -12,8 +11,7 @@ use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 pub struct Running {
     /// The address that the agent has bound, which may differ from the reloaded settings.
     bound: SocketAddr,
-    encrypts: bool,
-    pub(super) access: AccessSettings,
+    pub(super) settings: Settings,
     /// Whether any of the current settings come from the configuration file.
     pub(super) has_file_settings: bool,
 }
@@ -21,10 +19,9 @@ pub struct Running {
 impl Running {
     pub(crate) fn of(loaded: &Loaded, bound: SocketAddr) -> Running {
         let values = loaded.values.iter().map(|x| &x.1.origin);
-        let mut origins = values.chain(loaded.tags.values()).chain(loaded.schemas.values());
+        let mut origins = values.chain(loaded.tags.values()).chain(loaded.tables.values());
         let has_file_settings = origins.any(|origin| matches!(origin, Origin::File { .. }));
-        let (encrypts, access) = (loaded.settings.encrypt_mode() != Encrypt::Off, loaded.settings.access.clone());
-        Running { bound, encrypts, access, has_file_settings }
+        Running { bound, settings: loaded.settings.clone(), has_file_settings }
     }
 }
 
@@ -42,21 +39,15 @@ pub(super) fn empty_key_file() -> Fault {
 
 /// Checks settings that have no key. Returns an error if they request encryption, the running agent encrypts, or the address
 /// is not loopback, unless encryption is explicitly off.
-pub(super) fn check_plaintext(
-    settings: &Settings,
-    values: &[(&'static Setting, Value)],
-    running: Option<&Running>,
-) -> Option<Fault> {
-    let at = |name: &str| super::location(values, name);
+pub(super) fn check_plaintext(settings: &Settings, values: &Values, running: Option<&Running>) -> Option<Fault> {
     match settings.encrypt {
         Some(Encrypt::Off) => return None,
         Some(Encrypt::Permissive | Encrypt::Require) => {
-            let message = "encryption is enabled, but no key file is set".into();
-            return Some(Fault { message, at: at("encrypt"), help: Some(HELP.into()) });
+            return Some(super::fault(values, "encrypt", "encryption is enabled, but no key file is set", HELP));
         }
         None => {}
     }
-    if running.is_some_and(|running| running.encrypts) {
+    if running.is_some_and(|running| running.settings.encrypt_mode() != Encrypt::Off) {
         let message = "the running agent encrypts its traffic, but the new settings have no key file".into();
         let help = "set key_file again, or set `encrypt = \"off\"` to switch to plaintext".into();
         return Some(Fault { message, at: Location::Argument("key_file".into()), help: Some(help) });
@@ -71,7 +62,7 @@ pub(super) fn check_plaintext(
         "{exposed} is not a loopback address and no encryption key is set: any host that can reach it could read all data, join \
          the cluster, forge members and report them as failed"
     );
-    Some(Fault { message, at: at("bind"), help: Some(HELP.into()) })
+    Some(super::fault(values, "bind", message, HELP))
 }
 
 /// Returns whether `host` resolves only to loopback addresses. An unresolvable host passes, because binding it fails anyway.

@@ -1,14 +1,8 @@
 //! Renders the loaded settings as JSON or as a TOML configuration file.
 
-use super::schema::{FIELDS, to_fields as schema_fields};
-use super::{Faults, Loaded, Origin, SETTINGS, Setting, Shape};
-use crate::features::access::tokens;
-use crate::features::service;
-use bruit::Schema;
+use super::{Faults, Loaded, Origin, SETTINGS, Setting, Shape, Tables};
 use bruit_api::problem::SettingError;
-use bruit_http::Token;
-use serde_json::{Map, Value, json};
-use std::collections::BTreeMap;
+use serde_json::{Value, json};
 
 /// Converts errors to JSON, each with its location.
 pub fn faults(faults: &Faults) -> Vec<SettingError> {
@@ -19,48 +13,35 @@ pub fn faults(faults: &Faults) -> Vec<SettingError> {
 pub fn to_json(loaded: &Loaded, origin: bool) -> Value {
     let with_origin =
         |entry: Value, from: &Origin| if origin { json!({ "value": entry, "origin": from.to_string() }) } else { entry };
-    let (mut all, mut tables) = (Map::new(), BTreeMap::<&str, Map<String, Value>>::new());
+    let mut all = json!({});
+    let mut insert = |key: &Setting, entry: Value| match key.name.split_once('.') {
+        Some((section, name)) => all[section][name] = entry,
+        None => all[key.name] = entry,
+    };
     for (key, value) in &loaded.values {
         let entry = match key.shape {
             Shape::List => json!(value.texts),
             Shape::Number => number(&value.texts),
-            Shape::Text | Shape::Word | Shape::Table | Shape::Schemas | Shape::Services | Shape::Tokens => {
-                json!(value.texts.first())
-            }
+            Shape::Text | Shape::Word | Shape::Table | Shape::Tables(_) => json!(value.texts.first()),
         };
-        let (into, name) = match key.name.split_once('.') {
-            Some((table, name)) => (tables.entry(table).or_default(), name),
-            None => (&mut all, key.name),
-        };
-        into.insert(name.into(), with_origin(entry, &value.origin));
+        insert(key, with_origin(entry, &value.origin));
     }
-    let tags = loaded.settings.tags.iter().map(|(k, v)| (k.clone(), with_origin(json!(v), &loaded.tags[k])));
-    all.insert("tags".into(), Value::Object(tags.collect()));
-    let services = loaded.settings.services.configured.iter().map(|(name, definition)| {
-        (name.clone(), with_origin(service::to_fields(definition), &loaded.schemas[&("services", name.clone())]))
-    });
-    all.insert("services".into(), Value::Object(services.collect()));
-    for key in schemas() {
-        let schema = |(subject, schema): (String, &Schema)| {
-            let fields = schema_fields(schema).into_iter().map(|(name, value)| (name.to_owned(), value));
-            let entry = with_origin(Value::Object(fields.collect()), &loaded.schemas[&(key.name, subject.clone())]);
-            (subject, entry)
-        };
-        let all = Value::Object(loaded.settings.schemas(key).into_iter().map(schema).collect());
-        let (table, name) = key.name.split_once('.').expect("schema settings belong to a section");
-        tables.entry(table).or_default().insert(name.into(), all);
+    for (key, tables) in table_settings() {
+        let mut listed = (tables.list)(&loaded.settings);
+        for (name, fields) in &mut listed {
+            *fields = with_origin(fields.take(), &loaded.tables[&(key.name, name.clone())]);
+        }
+        if tables.is_listed_if_empty || !listed.is_empty() {
+            insert(key, Value::Object(listed));
+        }
     }
-    for (name, token) in &loaded.settings.access.tokens {
-        let entry = with_origin(tokens::to_json(token), &loaded.schemas[&("tokens", name.clone())]);
-        tables.entry("tokens").or_default().insert(name.clone(), entry);
-    }
-    all.extend(tables.into_iter().map(|(table, keys)| (table.to_owned(), Value::Object(keys))));
-    Value::Object(all)
+    all["tags"] = loaded.settings.tags.iter().map(|(k, v)| (k.clone(), with_origin(json!(v), &loaded.tags[k]))).collect();
+    all
 }
 
-/// Returns the settings whose values are schemas.
-fn schemas() -> impl Iterator<Item = &'static Setting> {
-    SETTINGS.iter().filter(|key| key.shape == Shape::Schemas)
+/// Returns the settings whose values are tables.
+fn table_settings() -> impl Iterator<Item = (&'static Setting, &'static Tables)> {
+    SETTINGS.iter().filter_map(|key| if let Shape::Tables(tables) = key.shape { Some((key, tables)) } else { None })
 }
 
 fn number(texts: &[String]) -> Value {
@@ -87,7 +68,7 @@ pub fn to_toml(listed: &Value, origin: bool) -> String {
         let entry = &table(key).map_or(listed, |table| &listed[table])[name];
         if entry.is_null() { format!("# {name} is not set\n") } else { line(name, entry, origin) }
     };
-    let scalars = || SETTINGS.iter().filter(|key| key.shape != Shape::Table && !key.shape.is_tables());
+    let scalars = || SETTINGS.iter().filter(|key| !matches!(key.shape, Shape::Table | Shape::Tables(_)));
     let keys = |section: Option<&str>| scalars().filter(|key| table(key) == section).map(each).collect::<String>();
     let entries = |object: &Value| object.as_object().cloned().unwrap_or_default();
     let mut text = keys(None);
@@ -99,26 +80,17 @@ pub fn to_toml(listed: &Value, origin: bool) -> String {
     let mut tables: Vec<&str> = scalars().filter_map(table).collect();
     tables.dedup();
     tables.into_iter().for_each(|table| text += &format!("\n[{table}]\n{}", keys(Some(table))));
-    let schemas_of = |key: &Setting| entries(&table(key).map_or(listed, |table| &listed[table])["schema"]);
-    let mut append = |setting: &str, all: Map<String, Value>, fields: &[&str]| {
-        for (name, entry) in all {
+    for (key, tables) in table_settings() {
+        for (name, entry) in entries(key.name.split('.').fold(listed, |listed, part| &listed[part])) {
             let comment = if origin { format!(" # {}", origin_of(&entry)) } else { String::new() };
-            text += &subtable(setting, &name, &comment, &entry["value"], fields);
+            text += &subtable(key.name, &name, &comment, &entry["value"], tables.fields);
         }
-    };
-    schemas().for_each(|key| append(key.name, schemas_of(key), &FIELDS));
-    append("services", entries(&listed["services"]), &service::FIELDS);
-    append("tokens", entries(&listed["tokens"]), &tokens::FIELDS);
+    }
     text
 }
 
-/// Renders a token as a table that can be appended to a configuration file.
-pub fn token_table(token: &Token) -> String {
-    subtable("tokens", &token.name, "", &tokens::to_json(token), &tokens::FIELDS)
-}
-
 /// Renders the table `[setting.name]` with those of `fields` that `value` has.
-fn subtable(setting: &str, name: &str, comment: &str, value: &Value, fields: &[&str]) -> String {
+pub(crate) fn subtable(setting: &str, name: &str, comment: &str, value: &Value, fields: &[&str]) -> String {
     let lines = fields.iter().filter_map(|field| Some(format!("{field} = {}\n", toml(value.get(field)?))));
     format!("\n[{setting}.{}]{comment}\n{}", quoted(name), lines.collect::<String>())
 }

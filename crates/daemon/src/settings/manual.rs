@@ -33,7 +33,7 @@ fn manual_table_matches_the_settings() {
 #[test]
 fn settings_accept_the_documented_values() {
     let accepts = |setting: &Setting, text: &str| (setting.apply)(&mut Settings::default(), &mut vec![text.to_owned()]).is_ok();
-    for setting in SETTINGS.iter().filter(|setting| setting.shape == Shape::Word) {
+    for setting in SETTINGS.iter().filter(|setting| matches!(setting.shape, Shape::Word)) {
         let mut words = setting.takes.split('`').skip(1).step_by(2);
         assert!(words.all(|word| accepts(setting, word)) && !accepts(setting, "moon"), "{}", setting.name);
     }

@@ -2,7 +2,9 @@
 
 use super::fault::{Invalid, invalid, nearest};
 use super::value::{normalize_number, same_name};
+use super::{Settings, Shape, Tables};
 use bruit::{Schema, Value};
+use serde_json::Map;
 use std::collections::BTreeMap;
 
 /// The schema types, each with its fields.
@@ -14,7 +16,18 @@ const TYPES: [(&str, &[&str]); 4] = [
 ];
 
 /// The fields of all types, in display order.
-pub(crate) const FIELDS: [&str; 5] = ["type", "min", "max", "max_change_per_s", "values"];
+const FIELDS: [&str; 5] = ["type", "min", "max", "max_change_per_s", "values"];
+
+/// Describes a setting that has a table for each schema.
+pub(crate) const fn tables(list: fn(&Settings) -> Map<String, serde_json::Value>) -> Tables {
+    let expected = "tables of strings, numbers and lists of strings";
+    Tables { expected, example: "load", fields: &FIELDS, field_shape: |_| Shape::Number, list, is_listed_if_empty: true }
+}
+
+/// Returns the fields of each schema by the name of its key or gauge.
+pub(crate) fn list(schemas: &BTreeMap<impl ToString, Schema>) -> Map<String, serde_json::Value> {
+    schemas.iter().map(|(name, schema)| (name.to_string(), to_fields(schema).into_iter().collect())).collect()
+}
 
 /// Parses a schema, and returns it with the name of the key or gauge to which it applies.
 pub(crate) fn parse(texts: &[String]) -> Result<(&str, Schema), Invalid> {
@@ -82,7 +95,7 @@ fn is_unsatisfiable(schema: &Schema) -> bool {
 }
 
 /// Returns the fields of a schema as they appear in the configuration file.
-pub(crate) fn to_fields(schema: &Schema) -> Vec<(&'static str, serde_json::Value)> {
+fn to_fields(schema: &Schema) -> Vec<(&'static str, serde_json::Value)> {
     let rate = |rate: &Option<f64>| rate.map(|rate| ("max_change_per_s", rate.into()));
     let (kind, fields): (_, Vec<Option<(&str, serde_json::Value)>>) = match schema {
         Schema::F64 { min, max, max_change_per_s } => {

@@ -1,8 +1,9 @@
 use super::Settings;
 use super::fault::Invalid;
+use serde_json::{Map, Value};
 
 /// The TOML type of a setting.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug)]
 pub(crate) enum Shape {
     /// A string: `"text"`.
     Text,
@@ -14,19 +15,33 @@ pub(crate) enum Shape {
     Number,
     /// A table of strings: `{ key = "text", ... }`.
     Table,
-    /// A table of schemas, which only the file can set: `{ key = { type = "text", ... }, ... }`.
-    Schemas,
-    /// A table of services, which only the file can set: `{ name = { port = 80, ... }, ... }`.
-    Services,
-    /// A table of tokens, which only the file can set: `{ name = { hash = "text", scopes = ["text", ...] }, ... }`.
-    Tokens,
+    /// A table of tables, which only the file can set: `{ name = { field = 1, ... }, ... }`.
+    Tables(&'static Tables),
 }
 
 impl Shape {
     /// Returns whether the setting is a table of tables, each of which is a value with its own origin.
     pub(crate) fn is_tables(self) -> bool {
-        matches!(self, Shape::Schemas | Shape::Services | Shape::Tokens)
+        matches!(self, Shape::Tables(_))
     }
+}
+
+/// How the tables of a setting are read and listed. The setting must be reloadable.
+///
+/// Its parser runs once for each table, and gets the table's name followed by its fields as `field=value`.
+#[derive(Debug)]
+pub(crate) struct Tables {
+    /// What the setting expects, and the name of a table, for the message about a wrong type.
+    pub(crate) expected: &'static str,
+    pub(crate) example: &'static str,
+    /// The fields of a table, in display order.
+    pub(crate) fields: &'static [&'static str],
+    /// Returns the shape of a field. A `Number` may also be a string or a list. Each item of a list or table repeats the field.
+    pub(crate) field_shape: fn(&str) -> Shape,
+    /// Returns the fields of each table by its name, as they appear in the file.
+    pub(crate) list: fn(&Settings) -> Map<String, Value>,
+    /// Whether the JSON listing has the setting even if there is no table.
+    pub(crate) is_listed_if_empty: bool,
 }
 
 /// Parses a value into the settings, and rewrites its strings in canonical form.
@@ -47,12 +62,27 @@ pub(crate) struct Setting {
     pub(crate) takes: &'static str,
     /// Copies the value from reloaded settings. If `None`, a change requires a restart.
     pub(crate) reload: Option<fn(&mut Settings, &Settings)>,
+    /// Compares what was read from the file that the setting names, which can change while the path stays the same.
+    pub(crate) same_contents: Option<fn(&Settings, &Settings) -> bool>,
+    /// Whether the values are TCP addresses on which the agent listens.
+    pub(crate) is_listener: bool,
     pub(crate) help: &'static str,
 }
 
 impl Setting {
     pub(crate) const fn new(name: &'static str, shape: Shape, apply: Apply) -> Setting {
-        Setting { name, shape, apply, flag: None, default: None, takes: "", reload: None, help: "" }
+        Setting {
+            name,
+            shape,
+            apply,
+            flag: None,
+            default: None,
+            takes: "",
+            reload: None,
+            same_contents: None,
+            is_listener: false,
+            help: "",
+        }
     }
     pub(crate) const fn flag(self, flag: &'static str, value: &'static str) -> Setting {
         Setting { flag: Some((flag, value)), ..self }
@@ -65,6 +95,12 @@ impl Setting {
     }
     pub(crate) const fn reloads(self, reload: fn(&mut Settings, &Settings)) -> Setting {
         Setting { reload: Some(reload), ..self }
+    }
+    pub(crate) const fn compares(self, same_contents: fn(&Settings, &Settings) -> bool) -> Setting {
+        Setting { same_contents: Some(same_contents), ..self }
+    }
+    pub(crate) const fn listens(self) -> Setting {
+        Setting { is_listener: true, ..self }
     }
     pub(crate) const fn help(self, help: &'static str) -> Setting {
         Setting { help, ..self }

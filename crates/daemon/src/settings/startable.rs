@@ -1,7 +1,7 @@
 //! Finds settings that are each valid, but with which an agent cannot start.
 
 use super::fault::Fault;
-use super::{Setting, Settings, Value, address};
+use super::{Settings, Values, address};
 use rustix::fs::{Access, access};
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs, UdpSocket};
@@ -14,11 +14,11 @@ const UNPRIVILEGED: u16 = 1024;
 type Listener = (&'static str, String, u16);
 
 /// Returns the agent's listeners, starting with `bind`.
-fn listeners(settings: &Settings) -> Vec<Listener> {
+fn listeners(settings: &Settings, values: &Values) -> Vec<Listener> {
     let bind = settings.bind.clone().unwrap_or((Ipv4Addr::LOCALHOST.to_string(), None));
-    let others = [("http", &settings.http), ("metrics", &settings.metrics), ("forward", &settings.ring.forward)];
-    let others = others.into_iter().chain([("dns.address", &settings.dns.address)]);
-    let others = others.filter_map(|(name, at)| Some((name, address::parse(at.as_ref()?).ok()?)));
+    let others = values.iter().filter(|(setting, _)| setting.is_listener);
+    let others = others.flat_map(|(setting, value)| value.texts.iter().map(|at| (setting.name, at)));
+    let others = others.filter_map(|(name, at)| Some((name, address::parse(at).ok()?)));
     [("bind", bind)].into_iter().chain(others).map(|(name, (host, port))| (name, host, port.unwrap_or(0))).collect()
 }
 
@@ -34,13 +34,10 @@ fn overlap((a, a_port): (&str, u16), (b, b_port): (&str, u16)) -> bool {
 }
 
 /// Returns the errors that would occur on any machine and for any user.
-pub(super) fn conflicts(settings: &Settings, values: &[(&'static Setting, Value)]) -> Vec<Fault> {
+pub(super) fn conflicts(settings: &Settings, values: &Values) -> Vec<Fault> {
     let mut faults = Vec::new();
-    let mut add = |name: &str, message: String, help: &str| {
-        let at = super::location(values, name);
-        faults.push(Fault { message, at, help: Some(help.into()) });
-    };
-    let listeners = listeners(settings);
+    let mut add = |name: &str, message: String, help: &str| faults.push(super::fault(values, name, message, help));
+    let listeners = listeners(settings, values);
     for (i, (name, host, port)) in listeners.iter().enumerate() {
         if let Some((other, ..)) = listeners[..i].iter().find(|other| overlap((host, *port), (&other.1, other.2))) {
             add(name, format!("{name} and {other} both listen on TCP port {port}"), "give each a different port");
@@ -71,10 +68,10 @@ fn existing_ancestor(path: &Path) -> &Path {
 
 /// Returns the reasons that a start would fail on this machine as this user. A port in use is not reported, because the agent
 /// being checked may already be running.
-pub(super) fn local_obstacles(settings: &Settings) -> Vec<String> {
+pub(super) fn local_obstacles(settings: &Settings, values: &Values) -> Vec<String> {
     let unbindable =
         |(name, host, port): Listener| Some(format!("cannot bind {host} ({name}): {}", try_bind(&host, port).err()?));
-    let mut obstacles: Vec<String> = listeners(settings).into_iter().filter_map(unbindable).collect();
+    let mut obstacles: Vec<String> = listeners(settings, values).into_iter().filter_map(unbindable).collect();
     if let Some(directory) = settings.data_dir.as_deref().map(existing_ancestor)
         && let Err(error) = access(directory, Access::WRITE_OK | Access::EXEC_OK)
     {

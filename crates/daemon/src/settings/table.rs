@@ -2,7 +2,7 @@
 
 use super::read;
 use super::setting::Setting;
-use super::setting::Shape::{List, Table, Text, Word};
+use super::setting::Shape::{List, Table, Tables, Text, Word};
 use super::value::{choice, first_text, parse_duration};
 use crate::features::FEATURES;
 use bruit::{Encrypt, Membership, Profile};
@@ -11,7 +11,7 @@ use std::sync::LazyLock;
 /// All settings, in display order. As in a TOML file, the top-level keys come before the tables.
 pub(crate) static SETTINGS: LazyLock<Vec<Setting>> = LazyLock::new(|| {
     let mut all: Vec<Setting> = COMMON.iter().chain(FEATURES.iter().flat_map(|feature| feature.settings)).copied().collect();
-    all.sort_by_key(|setting| setting.shape == Table || setting.shape.is_tables() || setting.name.contains('.'));
+    all.sort_by_key(|setting| matches!(setting.shape, Table | Tables(_)) || setting.name.contains('.'));
     all
 });
 
@@ -50,6 +50,7 @@ const COMMON: &[Setting] = &[
         .help("Cluster label. Nodes with a different label are ignored"),
     Setting::new("key_file", Text, |_, v| read::path(v, "a key file").map(drop))
         .flag("--key-file", "FILE").takes("a path").reloads(|s, new| s.keys = new.keys.clone())
+        .compares(|s, new| s.key_ids() == new.key_ids())
         .help("Encryption key file. The first key encrypts; any key can decrypt. Create one with `bruit keys generate`"),
     Setting::new("encrypt", Word, |s, v| choice(v, &ENCRYPT_MODES).map(|x| s.encrypt = Some(x)))
         .flag("--encrypt", "ENCRYPT").takes("`require`, `permissive`, `off`").reloads(|s, new| s.encrypt = new.encrypt)
@@ -60,10 +61,10 @@ const COMMON: &[Setting] = &[
         .help("Data directory for state that survives a restart: incarnation, known members, delivered events, history and \
                the key-value store. By default, nothing is persisted"),
     Setting::new("http", Text, |s, v| read::host_port(v).map(|x| s.http = Some(x)))
-        .flag("--http", "HOST:PORT").takes("`host:port`")
+        .flag("--http", "HOST:PORT").takes("`host:port`").listens()
         .help("Also serve the HTTP API on this TCP address. Without tokens, it is read-only unless the address is loopback"),
     Setting::new("metrics", Text, |s, v| read::host_port(v).map(|x| s.metrics = Some(x)))
-        .flag("--metrics", "HOST:PORT").takes("`host:port`")
+        .flag("--metrics", "HOST:PORT").takes("`host:port`").listens()
         .help("Serve only /metrics, /livez and /readyz on this TCP address, for Prometheus and for probes"),
     Setting::new("log", Word, |s, v| read::log(v).map(|x| s.log = x))
         .flag("--log", "LEVEL").default("info")

@@ -1,7 +1,7 @@
 //! The arguments of `bruit demo`.
 
 use bruit::Membership;
-use bruit_daemon::settings::Dissemination;
+use bruit_daemon::Dissemination;
 use clap::{Args, ValueEnum};
 
 /// The membership mode of the demo's nodes.

@@ -40,6 +40,14 @@ fn library_layers_import_only_downwards() {
     assert_none("imports from a higher layer or from the crate root", &found);
 }
 
+/// The compiler keeps the daemon's core from naming a feature for as long as the registry shares none.
+#[test]
+fn daemon_features_are_private_to_their_registry() {
+    let registry = include_str!("../../../../daemon/src/features.rs");
+    let is_shared = |line: &&str| line.starts_with("pub") && (line.contains(" mod ") || line.contains(" use "));
+    assert_eq!(registry.lines().filter(is_shared).collect::<Vec<_>>(), ["pub(crate) mod exports {"]);
+}
+
 #[test]
 fn node_and_builder_have_no_feature_conditions() {
     let files = files_with(&["rs"]);

@@ -1,7 +1,7 @@
 //! Reads the TLS certificate while the settings are loaded, so that a bad one is reported as a settings error.
 
-use super::settings::{AccessSettings, fault};
-use crate::settings::{Fault, Values, read_text};
+use super::settings::AccessSettings;
+use crate::settings::{Fault, Values, fault, read_text};
 use bruit_http::{BadCertificate, Certificate, Intermediate};
 use std::path::Path;
 use std::time::SystemTime;

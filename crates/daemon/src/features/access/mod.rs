@@ -6,24 +6,25 @@ pub(crate) mod tokens;
 
 use super::Feature;
 use crate::agent::Agent;
+use crate::api::Http;
 use crate::metrics::Exposition;
 use crate::settings::Settings;
-use bruit_http::{AccessControl, Certificate, Listener};
+use bruit_http::Certificate;
+use settings::AccessSettings;
 use std::future::ready;
-use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::UNIX_EPOCH;
-use tokio::net::TcpListener;
-use tokio::sync::watch;
-
-pub(crate) use settings::AccessSettings;
 
 pub(super) const FEATURE: Feature = Feature {
     settings: settings::SETTINGS,
+    complete: settings::complete,
     errors: settings::errors,
     warnings: settings::warnings,
+    prepare: |launch| {
+        apply(&launch.http, &launch.settings);
+        Box::pin(ready(Ok(())))
+    },
     reload: |agent, new, _| {
-        agent.http.apply(new);
+        apply(&agent.http, new);
         Box::pin(ready(Ok(())))
     },
     metrics: |page, agent| {
@@ -33,31 +34,16 @@ pub(super) const FEATURE: Feature = Feature {
     ..Feature::EMPTY
 };
 
-/// The state of the `--http` listener. Clones share it.
-#[derive(Clone)]
-pub(crate) struct Http {
-    /// The bound address, if `http` is set.
-    pub(crate) address: Option<SocketAddr>,
-    pub(crate) access: Arc<AccessControl>,
-    certificate: watch::Sender<Option<Certificate>>,
+/// Returns whether `--http` requires a token.
+pub(super) fn requires_token(settings: &Settings) -> bool {
+    let access = settings.get::<AccessSettings>();
+    access.http_auth.unwrap_or(access.was_required || !access.tokens.is_empty())
 }
 
-impl Http {
-    pub(crate) fn new(address: Option<SocketAddr>, settings: &Settings) -> Http {
-        let http = Http { address, access: Arc::default(), certificate: watch::Sender::new(None) };
-        http.apply(settings);
-        http
-    }
-
-    /// Returns a listener that serves TLS if there is a certificate.
-    pub(crate) fn listener(&self, socket: TcpListener) -> Listener {
-        Listener::Tls(socket, self.certificate.subscribe())
-    }
-
-    fn apply(&self, Settings { access, .. }: &Settings) {
-        self.certificate.send_replace(access.certificate.clone());
-        self.access.set_tokens(access.requires_token().then(|| access.tokens.values().cloned().collect()));
-    }
+fn apply(http: &Http, settings: &Settings) {
+    let access = settings.get::<AccessSettings>();
+    http.certificate.send_replace(access.certificate.clone());
+    http.access.set_tokens(requires_token(settings).then(|| access.tokens.values().cloned().collect()));
 }
 
 fn metrics(page: &mut Exposition, agent: &Agent) {

@@ -1,33 +1,36 @@
 //! The settings of TLS and tokens, and the combinations of them that are invalid or unsafe.
 
-use super::{certificate, tokens};
-use crate::settings::Shape::{Text, Tokens, Word};
+use super::{certificate, requires_token, tokens};
+use crate::settings::Shape::{Tables, Text, Word};
 use crate::settings::value::choice;
-use crate::settings::{Fault, Location, Setting, Settings, Values, is_loopback, location, read};
+use crate::settings::{Fault, Location, Setting, Settings, Values, fault, is_loopback, read};
 use bruit_http::{Certificate, Token};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 #[rustfmt::skip]
 pub(super) const SETTINGS: &[Setting] = &[
-    Setting::new("tls_cert", Text, |s, v| read::path(v, "a certificate").map(|x| s.access.tls_cert = Some(x)))
+    Setting::new("tls_cert", Text, |s, v| read::path(v, "a certificate").map(|x| s.edit::<AccessSettings>().tls_cert = Some(x)))
         .flag("--tls-cert", "FILE").takes("a path").reloads(reload)
+        .compares(|s, new| s.get::<AccessSettings>().certificate == new.get::<AccessSettings>().certificate)
         .help("PEM file with the certificate chain with which --http serves TLS. A reload reads it again"),
-    Setting::new("tls_key", Text, |s, v| read::path(v, "a private key").map(|x| s.access.tls_key = Some(x)))
+    Setting::new("tls_key", Text, |s, v| read::path(v, "a private key").map(|x| s.edit::<AccessSettings>().tls_key = Some(x)))
         .flag("--tls-key", "FILE").takes("a path").reloads(reload)
         .help("PEM file with the private key of that certificate"),
-    Setting::new("http_auth", Word, |s, v| choice(v, &[("require", true), ("off", false)]).map(|x| s.access.http_auth = Some(x)))
+    Setting::new("http_auth", Word, |s, v| choice(v, &AUTH_MODES).map(|x| s.edit::<AccessSettings>().http_auth = Some(x)))
         .flag("--http-auth", "MODE").takes("`require`, `off`").reloads(reload)
         .help("Whether --http requires a token: require (the default if there are tokens) or off"),
-    Setting::new("tokens", Tokens, |s, v| tokens::add(&mut s.access.tokens, v))
+    Setting::new("tokens", Tables(&tokens::TABLES), |s, v| tokens::add(&mut s.edit::<AccessSettings>().tokens, v))
         .takes("a table for each token").reloads(reload)
         .help("Bearer tokens that --http accepts, each with its hash and scopes. Create one with `bruit tokens generate`"),
 ];
 
+/// The values of `http_auth`.
+const AUTH_MODES: [(&str, bool); 2] = [("require", true), ("off", false)];
 const ADD_TOKEN: &str = "add a token with `bruit tokens generate`";
 
 fn reload(settings: &mut Settings, new: &Settings) {
-    settings.access = new.access.clone();
+    settings.edit::<AccessSettings>().clone_from(&new.get());
 }
 
 /// The settings of TLS and tokens.
@@ -37,42 +40,34 @@ pub(crate) struct AccessSettings {
     pub(super) tls_key: Option<PathBuf>,
     /// The contents of those two files, as last read.
     pub(crate) certificate: Option<Certificate>,
-    http_auth: Option<bool>,
+    pub(super) http_auth: Option<bool>,
     /// The tokens by name.
     pub(crate) tokens: BTreeMap<String, Token>,
     /// Whether the agent required a token before this reload. Only `http_auth = "off"` ends that.
-    was_required: bool,
+    pub(super) was_required: bool,
 }
 
-impl AccessSettings {
-    pub(crate) fn requires_token(&self) -> bool {
-        self.http_auth.unwrap_or(self.was_required || !self.tokens.is_empty())
+/// Reads the certificate.
+pub(super) fn complete(settings: &mut Settings, values: &Values, running: Option<&Settings>) -> Result<(), Fault> {
+    let access = settings.edit::<AccessSettings>();
+    access.was_required = running.is_some_and(requires_token);
+    access.certificate = certificate::read(access, values)?;
+    if access.certificate.is_none() && running.is_some_and(|running| running.get::<AccessSettings>().certificate.is_some()) {
+        let message = "the running agent serves TLS, but the new settings have no certificate";
+        return Err(fault(values, "tls_cert", message, "set tls_cert and tls_key again, or restart it to serve plaintext"));
     }
-
-    /// Reads the certificate once all layers are merged. On a reload, `running` has the settings in effect.
-    pub(crate) fn complete(&mut self, values: &Values, running: Option<&AccessSettings>) -> Result<(), Fault> {
-        self.was_required = running.is_some_and(AccessSettings::requires_token);
-        self.certificate = certificate::read(self, values)?;
-        if self.certificate.is_none() && running.is_some_and(|running| running.certificate.is_some()) {
-            let message = "the running agent serves TLS, but the new settings have no certificate";
-            return Err(fault(values, "tls_cert", message, "set tls_cert and tls_key again, or restart it to serve plaintext"));
-        }
-        Ok(())
-    }
+    Ok(())
 }
 
-pub(super) fn fault(values: &Values, setting: &str, message: impl Into<String>, help: &str) -> Fault {
-    Fault { message: message.into(), at: location(values, setting), help: Some(help.into()) }
-}
-
-pub(super) fn errors(Settings { access, .. }: &Settings, values: &Values) -> Vec<Fault> {
+pub(super) fn errors(settings: &Settings, values: &Values) -> Vec<Fault> {
+    let access = settings.get::<AccessSettings>();
     let message = "tokens are configured, but http_auth is off, so they would protect nothing";
     let is_ignored = access.http_auth == Some(false) && !access.tokens.is_empty();
     is_ignored.then(|| fault(values, "http_auth", message, "remove http_auth or the tokens")).into_iter().collect()
 }
 
 pub(super) fn warnings(settings: &Settings, values: &Values) -> Vec<Fault> {
-    let access = &settings.access;
+    let access = settings.get::<AccessSettings>();
     let mut warnings = Vec::from_iter(exposure(settings, values));
     if access.was_required && access.tokens.is_empty() && access.http_auth.is_none() {
         warnings.push(Fault {
@@ -87,9 +82,9 @@ pub(super) fn warnings(settings: &Settings, values: &Values) -> Vec<Fault> {
 }
 
 /// Returns the warning for a listener beyond loopback that lacks tokens or TLS.
-fn exposure(Settings { http, access, .. }: &Settings, values: &Values) -> Option<Fault> {
-    let address = http.as_deref().filter(|http| http.rsplit_once(':').is_some_and(|(host, _)| !is_loopback(host)))?;
-    if !access.requires_token() {
+fn exposure(settings: &Settings, values: &Values) -> Option<Fault> {
+    let address = settings.http.as_deref().filter(|http| http.rsplit_once(':').is_some_and(|(host, _)| !is_loopback(host)))?;
+    if !requires_token(settings) {
         let message = format!(
             "--http {address} has no tokens: anyone who can reach it can read the whole key-value store, the members and their \
              tags, endpoint state, events, the settings and decrypted packets"
@@ -97,5 +92,5 @@ fn exposure(Settings { http, access, .. }: &Settings, values: &Values) -> Option
         return Some(fault(values, "http", message, &format!("use --metrics for Prometheus and probes, or {ADD_TOKEN}")));
     }
     let message = format!("--http {address} has no certificate, so it refuses the tokens of all other machines");
-    access.tls_cert.is_none().then(|| fault(values, "http", message, "set tls_cert and tls_key"))
+    settings.get::<AccessSettings>().tls_cert.is_none().then(|| fault(values, "http", message, "set tls_cert and tls_key"))
 }

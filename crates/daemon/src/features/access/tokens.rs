@@ -1,14 +1,21 @@
 //! The tables `[tokens.NAME]` of the settings.
 
+use super::settings::AccessSettings;
 use crate::settings::value::same_name;
-use crate::settings::{Invalid, invalid};
+use crate::settings::{Invalid, Shape, Tables, invalid, listing};
 use bruit_api::access::Scope;
 use bruit_http::Token;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// The fields of a table, in display order.
-pub(crate) const FIELDS: [&str; 2] = ["hash", "scopes"];
+pub(super) const TABLES: Tables = Tables {
+    expected: "a table for each token",
+    example: "NAME",
+    fields: &["hash", "scopes"],
+    field_shape: |_| Shape::Number,
+    list: |settings| settings.get::<AccessSettings>().tokens.iter().map(|(name, token)| (name.clone(), to_json(token))).collect(),
+    is_listed_if_empty: false,
+};
 
 /// Parses one table and adds it to `tokens`. `texts` holds the token's name, then its fields as `name=value`.
 pub(super) fn add(tokens: &mut BTreeMap<String, Token>, texts: &[String]) -> Result<(), Invalid> {
@@ -47,6 +54,11 @@ fn parse(name: &str, fields: &[String]) -> Result<Token, String> {
 }
 
 /// Returns the fields of a token's table.
-pub(crate) fn to_json(token: &Token) -> Value {
+fn to_json(token: &Token) -> Value {
     json!({ "hash": token.hash.to_string(), "scopes": token.scopes.iter().map(ToString::to_string).collect::<Vec<_>>() })
+}
+
+/// Renders a token as a table that can be appended to a configuration file.
+pub fn token_table(token: &Token) -> String {
+    listing::subtable("tokens", &token.name, "", &to_json(token), TABLES.fields)
 }

@@ -8,26 +8,28 @@ mod standing_queries;
 
 use super::Feature;
 use crate::agent::Agent;
+use crate::launch::Launch;
 use crate::settings::Settings;
 use crate::{cgroup, process};
 use bruit::{CallError, Node};
-
-pub(crate) use settings::AggregateSettings;
-pub(crate) use standing_queries::StandingQueries;
+use settings::AggregateSettings;
+use standing_queries::StandingQueries;
+use std::sync::Arc;
 
 pub(super) const FEATURE: Feature = Feature {
     routes: routes::routes,
     settings: settings::SETTINGS,
-    configure: |node, settings, _| node.aggregate(settings.aggregate.config(settings.profile)),
-    prepare: |node| Box::pin(register_gauges(node)),
-    spawn: |agent| agent.standing_queries.set(&agent.node, &agent.loaded().settings.aggregate.keep),
+    configure: |node, settings, _| node.aggregate(settings.get::<AggregateSettings>().config(settings.profile)),
+    start: |launch, node| Box::pin(start(launch, node)),
+    spawn: |agent| run_standing_queries(agent, &agent.loaded().settings),
     reload: |agent, new, changed| Box::pin(reload(agent, new, changed)),
     metrics: |page, agent| Box::pin(metrics::write(page, agent)),
     ..Feature::EMPTY
 };
 
-/// Registers the built-in gauges that the system can provide. They are only available on Linux.
-async fn register_gauges(node: &Node) -> Result<(), CallError> {
+async fn start(launch: &mut Launch, node: &Node) -> anyhow::Result<()> {
+    launch.state.insert(Arc::<StandingQueries>::default());
+    // The built-in gauges are only available on Linux.
     if process::load().is_ok() {
         node.aggregate().set_with("load1", || process::load().unwrap_or(f64::NAN)).await?;
     }
@@ -38,10 +40,14 @@ async fn register_gauges(node: &Node) -> Result<(), CallError> {
     Ok(())
 }
 
+fn run_standing_queries(agent: &Agent, settings: &Settings) {
+    agent.state::<StandingQueries>().set(&agent.node, &settings.get::<AggregateSettings>().keep);
+}
+
 async fn reload(agent: &Agent, new: &Settings, changed: &[&str]) -> Result<(), CallError> {
     if changed.contains(&"aggregate.schema") {
-        agent.node.aggregate().set_schemas(new.aggregate.schemas.clone()).await?;
+        agent.node.aggregate().set_schemas(new.get::<AggregateSettings>().schemas.clone()).await?;
     }
-    agent.standing_queries.set(&agent.node, &new.aggregate.keep);
+    run_standing_queries(agent, new);
     Ok(())
 }

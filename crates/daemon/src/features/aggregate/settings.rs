@@ -1,6 +1,6 @@
 //! The `[aggregate]` settings: standing queries, and schemas for the local node's gauges.
 
-use crate::settings::Shape::{List, Schemas};
+use crate::settings::Shape::{List, Tables};
 use crate::settings::{Invalid, Setting, Settings, invalid, schema};
 use bruit::stacks::aggregate::{MAX_GAUGES, MAX_STANDING_QUERIES};
 use bruit::{AggregateConfig, Profile, Query, Schema};
@@ -11,10 +11,12 @@ use std::time::Duration;
 #[rustfmt::skip]
 pub(super) const SETTINGS: &[Setting] = &[
     Setting::new("aggregate.keep", List, keep)
-        .takes("up to 32 gauge names").reloads(|s, new| s.aggregate.keep = new.aggregate.keep.clone())
+        .takes("up to 32 gauge names")
+        .reloads(|s, new| s.edit::<AggregateSettings>().keep = new.get::<AggregateSettings>().keep.clone())
         .help("Gauges that are aggregated across the cluster every second and exported in `/metrics`"),
-    Setting::new("aggregate.schema", Schemas, schema)
-        .takes("a table for each gauge, see below").reloads(|s, new| s.aggregate.schemas = new.aggregate.schemas.clone())
+    Setting::new("aggregate.schema", Tables(&schema::tables(|s| schema::list(&s.get::<AggregateSettings>().schemas))), schema)
+        .takes("a table for each gauge, see below")
+        .reloads(|s, new| s.edit::<AggregateSettings>().schemas = new.get::<AggregateSettings>().schemas.clone())
         .help("Schemas that restrict the values of this node's gauges"),
 ];
 
@@ -53,7 +55,7 @@ fn keep(settings: &mut Settings, texts: &mut Vec<String>) -> Result<(), Invalid>
             texts.len()
         )));
     }
-    settings.aggregate.keep.clone_from(texts);
+    settings.edit::<AggregateSettings>().keep.clone_from(texts);
     Ok(())
 }
 
@@ -65,8 +67,9 @@ fn schema(settings: &mut Settings, texts: &mut Vec<String>) -> Result<(), Invali
         let help = Some("use type = \"f64\" or type = \"int\"".into());
         return Err(Invalid { message: format!("invalid schema for `{name}`: a gauge must be numeric"), help });
     }
-    settings.aggregate.schemas.insert(name.into(), schema);
-    if settings.aggregate.schemas.len() > MAX_GAUGES {
+    let schemas = &mut settings.edit::<AggregateSettings>().schemas;
+    schemas.insert(name.into(), schema);
+    if schemas.len() > MAX_GAUGES {
         return Err(invalid(format!("too many schemas: a node has at most {MAX_GAUGES} gauges")));
     }
     Ok(())
@@ -98,7 +101,7 @@ mod tests {
     fn keep_list_is_deduplicated_and_validated() {
         let (mut settings, mut names) = (Settings::default(), texts(&["load1", "disk", "load1"]));
         keep(&mut settings, &mut names).expect("names");
-        assert_eq!(settings.aggregate.keep, ["disk", "load1"]);
+        assert_eq!(settings.get::<AggregateSettings>().keep, ["disk", "load1"]);
         assert!(keep(&mut settings, &mut texts(&["two words"])).is_err());
         assert!(keep(&mut settings, &mut (0..33).map(|i| format!("n{i}")).collect()).is_err());
     }

@@ -12,24 +12,30 @@ mod settings;
 mod zone;
 
 use super::Feature;
+use server::DnsServer;
+use settings::DnsSettings;
 use std::future::ready;
-
-pub(crate) use server::DnsServer;
-pub(crate) use settings::DnsSettings;
 
 const LOG: &str = "bruit::agent::dns";
 
 pub(super) const FEATURE: Feature = Feature {
     settings: settings::SETTINGS,
     errors: settings::errors,
+    listen: |launch| Box::pin(ready(DnsServer::start(launch))),
+    start: |launch, node| {
+        if let Some(server) = launch.state.get::<DnsServer>() {
+            server.attach(node);
+        }
+        Box::pin(ready(Ok(())))
+    },
     reload: |agent, settings, _| {
-        if let Some(server) = agent.dns.get() {
-            server.reconfigure(&settings.dns);
+        if let Some(server) = agent.state.get::<DnsServer>() {
+            server.reconfigure(&settings.get());
         }
         Box::pin(ready(Ok(())))
     },
     metrics: |page, agent| {
-        if let Some(server) = agent.dns.get() {
+        if let Some(server) = agent.state.get::<DnsServer>() {
             server.counters.write(page);
         }
         Box::pin(ready(Ok(())))

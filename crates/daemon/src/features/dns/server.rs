@@ -7,8 +7,9 @@ use super::metrics::Counters;
 use super::response::Transport;
 use super::zone::Zone;
 use super::{DnsSettings, LOG};
-use crate::agent::Agent;
+use crate::launch::Launch;
 use anyhow::{Context, Result};
+use bruit::Node;
 use bruit::proto::Rng;
 use bruit::service::Services;
 use bruit_http::{ConnectionLimit, Permit, connections};
@@ -45,10 +46,13 @@ pub(crate) struct DnsServer {
 }
 
 impl DnsServer {
-    /// Binds the sockets, if an address is configured. The server answers SERVFAIL until an agent is [attached](Self::attach).
-    pub(crate) fn start(settings: &DnsSettings) -> Result<Option<Arc<DnsServer>>> {
-        let Some(at) = &settings.address else { return Ok(None) };
-        DnsServer::bind(at, settings).map(Some).with_context(|| format!("cannot serve DNS at {at}"))
+    /// Binds the sockets, if an address is configured. The server answers SERVFAIL until a node is [attached](Self::attach).
+    pub(super) fn start(launch: &mut Launch) -> Result<()> {
+        let settings = launch.settings.get::<DnsSettings>();
+        if let Some(at) = &settings.address {
+            launch.state.insert(DnsServer::bind(at, &settings).with_context(|| format!("cannot serve DNS at {at}"))?);
+        }
+        Ok(())
     }
 
     fn bind(at: &str, settings: &DnsSettings) -> io::Result<Arc<DnsServer>> {
@@ -80,10 +84,8 @@ impl DnsServer {
         })
     }
 
-    /// Answers from the agent's catalog from now on.
-    pub(crate) fn attach(self: &Arc<Self>, agent: &Agent) {
-        let node = &agent.node;
-        agent.dns.get_or_init(|| Arc::clone(self));
+    /// Answers from the node's catalog from now on.
+    pub(super) fn attach(&self, node: &Node) {
         if let Some(advertised) = node.advertised().first().filter(|_| self.address.ip().is_unspecified()) {
             Arc::make_mut(&mut self.zone()).server = advertised.ip().to_canonical();
         }

@@ -3,23 +3,23 @@
 use super::zone::is_host_label;
 use crate::settings::Shape::Text;
 use crate::settings::value::{first_text, parse_duration};
-use crate::settings::{Fault, Invalid, Setting, Settings, Values, location, read};
+use crate::settings::{Fault, Invalid, Setting, Settings, Values, fault, read};
 use bruit::Membership;
 use hickory_proto::rr::Name;
 use std::time::Duration;
 
 #[rustfmt::skip]
 pub(super) const SETTINGS: &[Setting] = &[
-    Setting::new("dns.address", Text, |s, v| address(v).map(|x| s.dns.address = Some(x)))
-        .flag("--dns", "HOST:PORT").takes("`host:port`")
+    Setting::new("dns.address", Text, |s, v| address(v).map(|x| s.edit::<DnsSettings>().address = Some(x)))
+        .flag("--dns", "HOST:PORT").takes("`host:port`").listens()
         .help("Answer DNS queries for services and nodes on this address, such as 127.0.0.1:8600, over UDP and TCP"),
-    Setting::new("dns.domain", Text, |s, v| domain(v).map(|x| s.dns.domain = x))
+    Setting::new("dns.domain", Text, |s, v| domain(v).map(|x| s.edit::<DnsSettings>().domain = x))
         .flag("--dns-domain", "DOMAIN").default("bruit").takes("a domain name of up to 128 characters")
-        .reloads(|s, new| s.dns.domain = new.dns.domain.clone())
+        .reloads(|s, new| s.edit::<DnsSettings>().domain = new.get::<DnsSettings>().domain.clone())
         .help("DNS domain of services and nodes, as in web.service.DOMAIN"),
-    Setting::new("dns.ttl", Text, |s, v| ttl(v).map(|x| s.dns.ttl = x))
+    Setting::new("dns.ttl", Text, |s, v| ttl(v).map(|x| s.edit::<DnsSettings>().ttl = x))
         .flag("--dns-ttl", "TIME").default("0s").takes("whole seconds, up to `1d`")
-        .reloads(|s, new| s.dns.ttl = new.dns.ttl)
+        .reloads(|s, new| s.edit::<DnsSettings>().ttl = new.get::<DnsSettings>().ttl)
         .help("How long resolvers may cache a DNS answer, including a negative one"),
 ];
 
@@ -68,12 +68,11 @@ fn ttl(texts: &mut [String]) -> Result<u32, Invalid> {
 }
 
 pub(super) fn errors(settings: &Settings, values: &Values) -> Vec<Fault> {
-    let partial = (settings.dns.address.is_some() && settings.membership == Membership::Partial).then(|| Fault {
-        message: "DNS requires full membership, but membership is `partial`, with which no agent knows all services".into(),
-        at: location(values, "dns.address"),
-        help: Some("remove the DNS address, or set membership to `full`".into()),
-    });
-    partial.into_iter().collect()
+    let is_refused = settings.get::<DnsSettings>().address.is_some() && settings.membership == Membership::Partial;
+    let message = "DNS requires full membership, but membership is `partial`, with which no agent knows all services";
+    Vec::from_iter(
+        is_refused.then(|| fault(values, "dns.address", message, "remove the DNS address, or set membership to `full`")),
+    )
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ use super::LOG;
 use super::departures::last_leave;
 use super::messenger::{self, Pending};
 use super::store::{self, FILE, Restored, Store};
+use crate::launch::Launch;
 use crate::settings::Settings;
 use bruit::{CallError, Encrypt, KeyId, KeyRing, Node, Stopped};
 use bruit_rotation::{Change, Keys, Reply, Request, Status};
@@ -42,19 +43,22 @@ struct State {
 }
 
 impl AgentKeys {
-    /// Takes over a node that was started with the `restored` keys.
-    pub(crate) async fn start(node: Node, settings: &Settings, restored: Restored) -> Result<Arc<AgentKeys>, Stopped> {
+    /// Takes over a node that was started with the restored keys.
+    pub(super) async fn start(launch: &mut Launch, node: &Node) -> anyhow::Result<()> {
+        let restored: Restored = launch.state.take().expect("the keys were restored");
+        let settings = &launch.settings;
         let state = State { keys: restored.keys, mode: settings.encrypt_mode(), is_unsaved: restored.is_changed, listener: None };
         let store = settings.data_dir.as_deref().map(Store::open);
         let keys = Arc::new(AgentKeys {
-            node,
+            node: node.clone(),
             pending: Pending::default(),
             store,
             write_error: watch::Sender::new(None),
             state: Mutex::new(state),
         });
         keys.on_configured(&mut *keys.state.lock().await).await?;
-        Ok(keys)
+        launch.state.insert(keys);
+        Ok(())
     }
 
     /// Applies the mode and the key file of reloaded settings. They take effect even if the result cannot be saved, because a

@@ -10,39 +10,45 @@ mod survey;
 
 use super::Feature;
 use crate::agent::Agent;
+use crate::api::Rule::{FullMembership, WaitsForCluster};
 use crate::settings::Settings;
+use crate::type_map::TypeMap;
 use bruit::{Builder, CallError};
 use std::sync::Arc;
+use store::Restored;
 
-pub(crate) use member::AgentKeys;
-pub(crate) use store::Restored;
+pub(super) use member::AgentKeys;
 
 const LOG: &str = "bruit::agent::keys";
 
 pub(super) const FEATURE: Feature = Feature {
     routes: routes::routes,
-    cluster_paths: &["/v1/keys/rotation"],
-    full_membership_paths: &[("/v1/keys/members", "listing the members' keys"), ("/v1/keys/rotation", "key rotation")],
-    configure: |node, settings, _| configure(node, settings),
-    spawn: |agent| _ = tokio::spawn(Arc::clone(&agent.keys).retry_failed_writes()),
+    paths: &[
+        ("/v1/keys/members", &[FullMembership("listing the members' keys")]),
+        ("/v1/keys/rotation", &[FullMembership("key rotation"), WaitsForCluster]),
+    ],
+    restore: |launch| Restored::read(&launch.settings).map(|restored| launch.state.insert(Arc::new(restored))),
+    configure,
+    start: |launch, node| Box::pin(AgentKeys::start(launch, node)),
+    spawn: |agent| _ = tokio::spawn(agent.state::<AgentKeys>().retry_failed_writes()),
     reload: |agent, new, changed| Box::pin(reload(agent, new, changed)),
     ..Feature::EMPTY
 };
 
-fn configure(mut node: Builder, settings: &Settings) -> Builder {
+fn configure(mut node: Builder, settings: &Settings, state: &TypeMap) -> Builder {
     // Without an explicit mode, the node decides from the address it actually binds: a host name may resolve differently by then.
     if let Some(encrypt) = settings.encrypt {
         node = node.encrypt(encrypt);
     }
-    if let Some(keys) = &settings.keys {
-        node = node.keys(keys.clone());
+    if let Some(keys) = state.get::<Restored>().and_then(|restored| restored.ring(settings)) {
+        node = node.keys(keys);
     }
     node
 }
 
 async fn reload(agent: &Agent, new: &Settings, changed: &[&str]) -> Result<(), CallError> {
     if changed.iter().any(|name| ["key_file", "encrypt"].contains(name)) {
-        agent.keys.reconfigure(new).await?;
+        agent.state::<AgentKeys>().reconfigure(new).await?;
     }
     Ok(())
 }

@@ -62,7 +62,7 @@ async fn execute(agent: &Agent, step: Step, survey: &mut Survey, is_forced: bool
         sleep(RETIRE_DELAY).await;
     }
     let retired = if phase == Phase::Retire { survey.retired.clone() } else { Vec::new() };
-    let replies = ask_all(&agent.keys, &ids(survey, &members), &Request::Change { change, is_forced, retired }).await;
+    let replies = ask_all(&agent.state(), &ids(survey, &members), &Request::Change { change, is_forced, retired }).await;
     for (index, reply) in members.iter().zip(&replies) {
         let name = survey.members[*index].record.name();
         if reply.as_ref().is_some_and(|reply| reply.error.is_some()) && survey.obstacles.iter().all(|known| known.node != name) {
@@ -89,7 +89,7 @@ fn generate(survey: &Survey) -> KeyRing {
 /// Asks the holders of a key for it in turn. Gives up at one that does not answer, which the next survey will report.
 async fn fetch(agent: &Agent, id: KeyId, holders: &[PeerId]) -> Option<KeyRing> {
     for holder in holders {
-        let reply = ask_all(&agent.keys, &[*holder], &Request::Fetch(id)).await.pop()??;
+        let reply = ask_all(&agent.state(), &[*holder], &Request::Fetch(id)).await.pop()??;
         if let Some(key) = reply.key.filter(|key| key.primary_id() == id) {
             return Some(key);
         }

@@ -1,6 +1,6 @@
 //! The routes under `/v1/keys`.
 
-use super::{LOG, rotate, survey};
+use super::{AgentKeys, LOG, rotate, survey};
 use crate::agent::Agent;
 use crate::settings::{ENCRYPT_MODES, word};
 use axum::body::Bytes;
@@ -77,7 +77,7 @@ async fn export(
     body: Body,
 ) -> Result<impl IntoResponse, Problem> {
     let id = key_id(&body_json::<KeyExport>(&body)?.key)?;
-    let Some(key) = agent.keys.export(id).await else {
+    let Some(key) = agent.state::<AgentKeys>().export(id).await else {
         let detail = format!("this agent has no key {id} from a rotation; keys from a key file are never exported");
         return Err(Problem::new(StatusCode::NOT_FOUND, ProblemCode::UnknownKey, detail));
     };

@@ -50,7 +50,7 @@ pub(super) async fn survey(agent: &Agent) -> Result<Survey, Stopped> {
         };
         let unasked = published(&agent.node).await?.into_iter().filter(can_reply).map(|(member, _)| member.id());
         let unasked: Vec<PeerId> = unasked.filter(|id| !replies.contains_key(id)).collect();
-        let answers = ask_all(&agent.keys, &unasked, &Request::Status).await;
+        let answers = ask_all(&agent.state(), &unasked, &Request::Status).await;
         replies.extend(unasked.into_iter().zip(answers).filter_map(|(id, reply)| Some((id, reply?))));
 
         // Read the members again, to include those that have joined or failed meanwhile.

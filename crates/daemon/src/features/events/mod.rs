@@ -5,15 +5,16 @@ mod routes;
 mod settings;
 
 use super::Feature;
+use crate::api::Rule::FullMembership;
 use crate::settings::Settings;
 use bruit::{Builder, CoreConfig};
+use settings::EventSettings;
 
 pub use settings::Dissemination;
-pub(crate) use settings::EventSettings;
 
 pub(super) const FEATURE: Feature = Feature {
     routes: routes::routes,
-    full_membership_paths: &[("/v1/events/tree", "the infection tree of an event")],
+    paths: &[("/v1/events/tree", &[FullMembership("the infection tree of an event")])],
     settings: settings::SETTINGS,
     configure: |node, settings, _| configure(node, settings),
     metrics: |page, agent| Box::pin(metrics::write(page, agent)),
@@ -21,8 +22,9 @@ pub(super) const FEATURE: Feature = Feature {
 };
 
 fn configure(node: Builder, settings: &Settings) -> Builder {
-    let spread = settings.events.dissemination.spread(settings.profile, settings.events.rumor_every);
+    let events = settings.get::<EventSettings>();
+    let spread = events.dissemination.spread(settings.profile, events.rumor_every);
     let mut config = CoreConfig { spread, ..CoreConfig::of(settings.profile) };
-    config.events.payload = settings.events.max_payload;
-    node.config(config).max_event_rate(settings.events.max_rate).mark_events()
+    config.events.payload = events.max_payload;
+    node.config(config).max_event_rate(events.max_rate).mark_events()
 }

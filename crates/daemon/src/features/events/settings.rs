@@ -10,7 +10,7 @@ use std::time::Duration;
 
 #[rustfmt::skip]
 pub(super) const SETTINGS: &[Setting] = &[
-    Setting::new("events.spread", Word, |s, v| choice(v, &DISSEMINATIONS).map(|x| s.events.dissemination = x))
+    Setting::new("events.spread", Word, |s, v| choice(v, &DISSEMINATIONS).map(|x| s.edit::<EventSettings>().dissemination = x))
         .flag("--events-spread", "WAY").default("backlog").takes("`backlog`, `rumor`, `mail`, `tree`")
         .help("Dissemination protocol for events: backlog, rumor, mail or tree. Should be the same on all nodes"),
     Setting::new("events.rumor_every", Text, rumor_every)
@@ -79,20 +79,20 @@ impl Dissemination {
 
 fn max_rate(settings: &mut Settings, texts: &mut Vec<String>) -> Result<(), Invalid> {
     let rate = number(texts, "a number of events per second")?;
-    settings.events.max_rate = MaxRate::new(rate).map_err(|bad| invalid(bad.to_string()))?;
+    settings.edit::<EventSettings>().max_rate = MaxRate::new(rate).map_err(|bad| invalid(bad.to_string()))?;
     Ok(())
 }
 
 fn max_payload(settings: &mut Settings, texts: &mut Vec<String>) -> Result<(), Invalid> {
     let payload = number(texts, "a number of bytes")?;
     Config { payload, ..Config::default() }.check().map_err(|bad| invalid(bad.to_string()))?;
-    settings.events.max_payload = payload;
+    settings.edit::<EventSettings>().max_payload = payload;
     Ok(())
 }
 
 fn rumor_every(settings: &mut Settings, texts: &mut Vec<String>) -> Result<(), Invalid> {
     let every = parse_duration(texts)?;
     Spread::rumor(every).check().map_err(|bad| invalid(bad.to_string()))?;
-    settings.events.rumor_every = Some(every);
+    settings.edit::<EventSettings>().rumor_every = Some(every);
     Ok(())
 }

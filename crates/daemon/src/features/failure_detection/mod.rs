@@ -6,12 +6,17 @@ mod why;
 
 use super::Feature;
 use crate::agent::Agent;
+use crate::api::Rule::ReadsLiveView;
 use axum::routing;
 use bruit_http::Routes;
 use std::sync::Arc;
 
-pub(super) const FEATURE: Feature =
-    Feature { routes, metrics: |page, agent| Box::pin(metrics::write(page, agent)), ..Feature::EMPTY };
+pub(super) const FEATURE: Feature = Feature {
+    routes,
+    paths: &[("/v1/members/*/ping", &[ReadsLiveView])],
+    metrics: |page, agent| Box::pin(metrics::write(page, agent)),
+    ..Feature::EMPTY
+};
 
 fn routes() -> Routes<Arc<Agent>> {
     vec![

@@ -1,6 +1,7 @@
 //! The health report, and the liveness and readiness probes.
 
 use crate::agent::Agent;
+use crate::features::access::requires_token;
 use crate::health::Health;
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -63,7 +64,7 @@ async fn readyz(
 /// A listener that takes no tokens, such as that of `metrics`, reveals no more than `--http` does without a token.
 fn may_read(caller: &Caller, agent: &Agent) -> bool {
     match caller {
-        Caller::Network { .. } => !agent.loaded().settings.access.requires_token(),
+        Caller::Network { .. } => !requires_token(&agent.loaded().settings),
         _ => caller.has(&Scope::Read),
     }
 }

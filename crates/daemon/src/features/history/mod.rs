@@ -2,6 +2,7 @@
 
 use super::Feature;
 use crate::agent::Agent;
+use crate::api::Rule::FullMembership;
 use axum::extract::State;
 use axum::{Json, routing};
 use bruit::Entry;
@@ -10,7 +11,7 @@ use bruit_http::{JsonResult, Routes};
 use std::sync::Arc;
 
 pub(super) const FEATURE: Feature =
-    Feature { routes, full_membership_paths: &[("/v1/history", "the membership history")], ..Feature::EMPTY };
+    Feature { routes, paths: &[("/v1/history", &[FullMembership("the membership history")])], ..Feature::EMPTY };
 
 fn routes() -> Routes<Arc<Agent>> {
     vec![("GET", "/v1/history", routing::get(history))]

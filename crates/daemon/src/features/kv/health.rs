@@ -3,7 +3,7 @@
 use super::lost;
 use crate::LOG;
 use crate::agent::Agent;
-use crate::health::Health;
+use crate::health::{Health, name_some};
 use bruit::kv::{Awaiting, Degradation, SyncState};
 use bruit::proto::Time;
 use bruit::stacks::Full;
@@ -82,10 +82,7 @@ fn awaited_names(full: &Full, now: Time, has_failed: bool) -> Option<String> {
     let awaited = full.members_awaited_by_kv(now).into_iter().filter(|(_, failed)| *failed == has_failed);
     let mut names: Vec<String> = awaited.map(|(peer, _)| name(full, peer)).collect();
     names.sort_unstable();
-    let more = names.len().saturating_sub(MAX_NAMES);
-    names.truncate(MAX_NAMES);
-    let suffix = if more > 0 { format!(" and {more} more") } else { String::new() };
-    (!names.is_empty()).then(|| names.join(", ") + &suffix)
+    (!names.is_empty()).then(|| name_some(&names, MAX_NAMES))
 }
 
 /// Describes the members that the store is waiting for, and how to end each wait.

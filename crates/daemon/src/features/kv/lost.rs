@@ -1,5 +1,6 @@
 //! Moves the writes that an automatic merge has discarded from the replica into a file, in the format of `bruit kv export`.
 
+use super::Replica;
 use crate::agent::Agent;
 use crate::{LOG, data_file, socket_path};
 use bruit::kv::LostWrite;
@@ -48,7 +49,8 @@ fn path(agent: &Agent) -> PathBuf {
 
 /// Describes the lost writes and the remedy. `unsaved` is the number that the replica still has.
 pub(super) async fn problem(agent: &Agent, unsaved: usize) -> Option<String> {
-    let State { count, error } = agent.lost_file.get();
+    let lost_file = &agent.state::<Replica>().lost_file;
+    let State { count, error } = lost_file.get();
     if count == 0 && unsaved == 0 {
         return None;
     }
@@ -61,7 +63,7 @@ pub(super) async fn problem(agent: &Agent, unsaved: usize) -> Option<String> {
     let is_deleted = async { tokio::task::spawn_blocking(move || probe.try_exists()).await?.map(|exists| !exists) };
     let is_deleted = count > 0 && matches!(tokio::time::timeout(INTERVAL, is_deleted).await, Ok(Ok(true)));
     if is_deleted {
-        agent.lost_file.set(State::default());
+        lost_file.set(State::default());
     }
     let count = if is_deleted { 0 } else { count };
     match (count, unsaved) {
@@ -80,18 +82,19 @@ fn summary(count: usize) -> String {
 
 /// Saves lost writes until the node stops. The replica forgets them only once they are in the file.
 pub(super) async fn save_continually(agent: Arc<Agent>) {
+    let lost_file = &agent.state::<Replica>().lost_file;
     let path = path(&agent);
     let count = append(&path, &[]).await.unwrap_or_default();
-    agent.lost_file.set(State { count, error: None });
+    lost_file.set(State { count, error: None });
     while let Ok(writes) = agent.node.kv().lost().await {
         if !writes.is_empty() {
             match append(&path, &writes).await {
                 Ok(count) => {
-                    agent.lost_file.set(State { count, error: None });
+                    lost_file.set(State { count, error: None });
                     warn!(target: LOG, writes = writes.len(), file = %path.display(), "saved what a merge has discarded");
                     _ = agent.node.kv().forget_lost(&writes).await;
                 }
-                Err(error) => agent.lost_file.set(State { error: Some(error.to_string()), ..agent.lost_file.get() }),
+                Err(error) => lost_file.set(State { error: Some(error.to_string()), ..lost_file.get() }),
             }
         }
         tokio::time::sleep(INTERVAL).await;

@@ -2,23 +2,33 @@
 
 pub mod change;
 mod health;
-pub(crate) mod lost;
+mod lost;
 mod metrics;
 mod routes;
 mod settings;
 
-use super::Feature;
+use super::{Feature, add_state};
+use crate::api::Rule::{self, ReadsStore, WaitsForCluster};
 use crate::settings::Settings;
+use bruit::kv::Config;
 use bruit::{Builder, Membership};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+const FULL_MEMBERSHIP: Rule = Rule::FullMembership("the key-value store");
 
 pub(super) const FEATURE: Feature = Feature {
-    cluster_paths: &["/v1/kv", "/v1/database/stream", "/v1/database/merge"],
     routes: routes::routes,
-    full_membership_paths: &[("/v1/kv", "the key-value store"), ("/v1/database", "the key-value store")],
+    paths: &[
+        ("/v1/kv", &[FULL_MEMBERSHIP, WaitsForCluster, ReadsStore]),
+        ("/v1/database", &[FULL_MEMBERSHIP]),
+        ("/v1/database/stream", &[WaitsForCluster]),
+        ("/v1/database/merge", &[WaitsForCluster]),
+    ],
     settings: settings::SETTINGS,
     warnings: |settings, values| settings::exceeds_memory(settings, values).into_iter().collect(),
     configure: |node, settings, _| configure(node, settings),
+    start: add_state::<Replica>,
     spawn: |agent| {
         tokio::spawn(health::log_sync_state(agent.node.clone()));
         tokio::spawn(lost::save_continually(Arc::clone(agent)));
@@ -28,9 +38,18 @@ pub(super) const FEATURE: Feature = Feature {
     ..Feature::EMPTY
 };
 
+/// What the agent records about its replica.
+#[derive(Default)]
+struct Replica {
+    /// The file with the writes that an automatic merge of databases has discarded.
+    lost_file: lost::LostFile,
+    /// Whether an operator has accepted the replica as complete.
+    is_accepted: AtomicBool,
+}
+
 fn configure(mut node: Builder, settings: &Settings) -> Builder {
     if settings.membership != Membership::Partial {
-        node = node.kv(settings.kv.clone());
+        node = node.kv(Config::clone(&settings.get()));
     }
     if let Some(limit) = &settings.memory_limit {
         node = node.memory_limit(limit.bytes);

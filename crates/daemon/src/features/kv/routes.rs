@@ -7,6 +7,7 @@ mod read;
 mod stream;
 mod write;
 
+use super::Replica;
 use crate::agent::Agent;
 use axum::Json;
 use axum::extract::State;
@@ -67,7 +68,7 @@ async fn status(State(agent): State<Arc<Agent>>) -> JsonResult<ReplicaStatus> {
         failing: status.failing,
         members: named(&status.with),
         apart: named(&status.apart),
-        accepted: agent.is_replica_accepted.load(Ordering::Relaxed),
+        accepted: agent.state::<Replica>().is_accepted.load(Ordering::Relaxed),
     }))
 }
 
@@ -82,7 +83,7 @@ async fn merge(State(agent): State<Arc<Agent>>) -> JsonResult<Merged> {
         let why = "a complete replica is reachable, but its data does not fit on this agent: raise kv.max or the memory limit";
         return Err(Problem::new(StatusCode::CONFLICT, ProblemCode::NothingToMerge, why));
     }
-    agent.is_replica_accepted.fetch_or(stage != Stage::Whole, Ordering::Relaxed);
+    agent.state::<Replica>().is_accepted.fetch_or(stage != Stage::Whole, Ordering::Relaxed);
     agent.node.kv().merge().await?;
     let names = Names::of(&agent.node).await?;
     let with: Vec<String> = apart.iter().filter(|_| stage == Stage::Whole).map(|peer| names.name(*peer)).collect();

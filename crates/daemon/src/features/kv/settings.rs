@@ -4,7 +4,7 @@ use crate::settings::Shape::Text;
 use crate::settings::value::first_text;
 use crate::settings::{Fault, Invalid, Setting, Settings, Values, invalid};
 use bruit::Membership;
-use bruit::kv::{max_for_memory, memory_for_max};
+use bruit::kv::{Config, max_for_memory, memory_for_max};
 
 #[rustfmt::skip]
 pub(super) const SETTINGS: &[Setting] = &[
@@ -30,9 +30,9 @@ fn max(settings: &mut Settings, texts: &mut Vec<String>) -> Result<(), Invalid> 
     let help = || Some("expected a size such as 256 MiB or 1 GiB".into());
     let max = size(first_text(texts))
         .ok_or_else(|| Invalid { message: format!("`{}` is not a valid size", first_text(texts)), help: help() })?;
-    let kv = bruit::kv::Config { max, ..settings.kv.clone() };
+    let kv = Config { max, ..Config::clone(&settings.get()) };
     kv.check().map_err(|bad| invalid(format!("`{}`: {bad}", first_text(texts))))?;
-    settings.kv = kv;
+    *settings.edit() = kv;
     Ok(())
 }
 
@@ -40,7 +40,7 @@ fn max(settings: &mut Settings, texts: &mut Vec<String>) -> Result<(), Invalid> 
 pub(super) fn exceeds_memory(settings: &Settings, values: &Values) -> Option<Fault> {
     let limit = settings.memory_limit.as_ref().filter(|_| settings.membership != Membership::Partial)?;
     let value = &values.iter().find(|(setting, _)| setting.name == "kv.max")?.1;
-    let (fits, needed) = (max_for_memory(limit.bytes) >> 20, memory_for_max(settings.kv.max));
+    let (fits, needed) = (max_for_memory(limit.bytes) >> 20, memory_for_max(settings.get::<Config>().max));
     (needed > limit.bytes).then(|| Fault {
         message: format!(
             "kv.max is {}, but {limit} allows only {fits} MiB of data, and writes beyond that are refused",
@@ -63,9 +63,10 @@ mod tests {
     #[test]
     fn oversized_limit_warns_with_values_that_fit() {
         let warning = |memory_mib: u64, max_mib: u64| {
-            let memory_limit = Some(MemoryLimit { bytes: memory_mib << 20, file: Some("memory.max".into()) });
-            let kv = bruit::kv::Config { max: max_mib << 20, ..Default::default() };
-            exceeds_memory(&Settings { memory_limit, kv, ..Settings::default() }, &defaults())
+            let mut settings = Settings::default();
+            settings.edit::<Config>().max = max_mib << 20;
+            settings.memory_limit = Some(MemoryLimit { bytes: memory_mib << 20, file: Some("memory.max".into()) });
+            exceeds_memory(&settings, &defaults())
         };
         let Fault { message, help, .. } = warning(128, 256).unwrap();
         assert!(message.contains("kv.max is 256 MiB, but the cgroup's memory limit of 128 MiB (memory.max) allows only 46 MiB"));

@@ -1,28 +1,24 @@
 //! Whether the agent is part of its cluster: the health checks, the log and the metric of the node's lifecycle.
 
-mod gate;
-mod report;
-
 use super::Feature;
+use super::ring::RingSettings;
 use crate::LOG;
 use crate::agent::Agent;
+use crate::contact::Report;
 use crate::health::Health;
 use crate::metrics::Exposition;
 use crate::settings::Shape::Number;
 use crate::settings::value::number;
-use crate::settings::{Fault, Setting, Settings, Values, location};
+use crate::settings::{Fault, Setting, Settings, Values, fault};
 use bruit::lifecycle::{Phase, Wait};
 use bruit::stacks::lifecycle::Unready;
 use bruit::{Membership, Stopped};
 use bruit_api::health::HealthCheck;
-use report::Report;
 use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
 use tracing::{info, warn};
-
-pub(crate) use gate::gate;
 
 /// A wait that ends sooner than this is part of an ordinary start or failure, and is not logged.
 const QUIET_TIME: Duration = Duration::from_secs(5);
@@ -51,11 +47,8 @@ const SETTINGS: &[Setting] = &[
 
 fn errors(settings: &Settings, values: &Values) -> Vec<Fault> {
     let is_refused = settings.bootstrap_expect > 1 && settings.membership == Membership::Partial;
-    Vec::from_iter(is_refused.then(|| Fault {
-        message: "`bootstrap_expect` requires full membership".into(),
-        at: location(values, "bootstrap_expect"),
-        help: Some("remove it, or set `membership` to `full`".into()),
-    }))
+    let message = "`bootstrap_expect` requires full membership";
+    Vec::from_iter(is_refused.then(|| fault(values, "bootstrap_expect", message, "remove it, or set `membership` to `full`")))
 }
 
 async fn check(health: &mut Health, agent: &Agent) -> Result<(), Stopped> {
@@ -74,7 +67,7 @@ async fn check(health: &mut Health, agent: &Agent) -> Result<(), Stopped> {
     if agent.loaded().settings.membership != Membership::Partial {
         health.require(HealthCheck::Catalog, waits_for(Unready::Catalog, "the agent has no list of services"));
     }
-    if agent.loaded().settings.ring.status.is_some() {
+    if agent.loaded().settings.get::<RingSettings>().status.is_some() {
         health.require(HealthCheck::Ring, waits_for(Unready::Ring, "the ring may lack members"));
     }
     health.require(HealthCheck::Joined, problem.clone().filter(|_| is_searching));

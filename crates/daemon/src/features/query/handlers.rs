@@ -1,8 +1,9 @@
 //! The routes with which a handler receives, claims and answers queries.
 
-use super::pending::Registration;
+use super::pending::{PendingQueries, Registration};
 use super::{LOG, event, problem};
 use crate::agent::Agent;
+use crate::features::access::requires_token;
 use crate::settings::{ENCRYPT_MODES, word};
 use axum::extract::State;
 use axum::response::sse::{Event, KeepAlive, Sse};
@@ -40,7 +41,8 @@ pub(super) async fn register(
 
 impl Connection {
     fn open(agent: &Agent, names: &[String]) -> Result<Connection, Problem> {
-        let (permit, registration) = (bruit_observer::permit(&agent.observer)?, agent.pending_queries.register()?);
+        let permit = bruit_observer::permit(&agent.observer)?;
+        let registration = agent.state::<PendingQueries>().register()?;
         Ok(Connection { handler: agent.node.handle_queries(names).map_err(problem)?, registration, _permit: permit })
     }
 
@@ -72,21 +74,22 @@ fn describe(query: &IncomingQuery) -> api::IncomingQuery {
 pub(super) async fn claim(State(agent): State<Arc<Agent>>, Path(id): Path<String>) -> JsonResult<Claim> {
     let tags = bruit_observer::tags(&agent.node.tags().await?);
     let settings = &agent.loaded().settings;
-    let (encrypt, http_auth) = (word(&ENCRYPT_MODES, &settings.encrypt_mode()).into(), settings.access.requires_token());
-    Ok(Json(Claim { remaining_ms: agent.pending_queries.claim(&id)?.as_millis() as u64, tags, encrypt, http_auth }))
+    let encrypt = word(&ENCRYPT_MODES, &settings.encrypt_mode()).into();
+    let http_auth = requires_token(settings);
+    Ok(Json(Claim { remaining_ms: agent.state::<PendingQueries>().claim(&id)?.as_millis() as u64, tags, encrypt, http_auth }))
 }
 
 pub(super) async fn answer(State(agent): State<Arc<Agent>>, Path(id): Path<String>, body: Body) -> JsonResult<Answered> {
     let request: api::Answer = body_json(&body)?;
     if request.busy {
-        agent.pending_queries.refuse(&id)?;
+        agent.state::<PendingQueries>().refuse(&id)?;
     } else {
         let mut answer = Answer::ok(request.output().map_err(Problem::bad_request)?);
         (answer.exit_code, answer.error, answer.truncated) = (request.exit_code, request.error, request.truncated);
         if answer.truncated {
             drop_split_character(&mut answer.output);
         }
-        agent.pending_queries.answer(&id, answer)?;
+        agent.state::<PendingQueries>().answer(&id, answer)?;
     }
     Ok(Json(Answered { id }))
 }

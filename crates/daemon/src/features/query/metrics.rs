@@ -1,6 +1,6 @@
 //! Metrics for queries and their handlers.
 
-use super::pending::Statistics;
+use super::pending::{PendingQueries, Statistics};
 use crate::agent::Agent;
 use crate::metrics::Exposition;
 use bruit_http::Problem;
@@ -22,7 +22,7 @@ pub(super) async fn write(page: &mut Exposition, agent: &Agent) -> Result<(), Pr
     page.counter("query_retries_total", "Queries and answers that were sent again.", c.retries);
     page.counter("query_answers_lost_total", "Answers that did not reach the asking node in time.", c.answers_lost);
 
-    let Statistics { handlers, pending, drops } = agent.pending_queries.statistics();
+    let Statistics { handlers, pending, drops } = agent.state::<PendingQueries>().statistics();
     page.gauge("query_handlers", "Connected query handlers.", handlers);
     page.gauge("queries_pending", "Queries that were sent to a handler and are not answered yet.", pending);
     let drops = [

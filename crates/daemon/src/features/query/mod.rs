@@ -5,18 +5,18 @@ mod handlers;
 mod metrics;
 mod pending;
 
-use super::Feature;
+use super::{Feature, add_state};
 use crate::agent::Agent;
+use crate::api::Rule::WaitsForCluster;
 use axum::extract::DefaultBodyLimit;
 use axum::http::StatusCode;
 use axum::response::sse::Event;
 use axum::routing::post;
 use bruit::query::{InvalidQuery, MAX_PAYLOAD, QueryError};
 use bruit_http::{MAX_BODY, Problem, ProblemCode, Routes};
+use pending::PendingQueries;
 use serde::Serialize;
 use std::sync::Arc;
-
-pub(crate) use pending::PendingQueries;
 
 const LOG: &str = "bruit::agent::query";
 
@@ -24,8 +24,9 @@ const LOG: &str = "bruit::agent::query";
 const MAX_DATA_BODY: usize = 6 * MAX_PAYLOAD + MAX_BODY;
 
 pub(super) const FEATURE: Feature = Feature {
-    cluster_paths: &["/v1/queries"],
     routes,
+    paths: &[("/v1/queries", &[WaitsForCluster])],
+    start: add_state::<PendingQueries>,
     metrics: |page, agent| Box::pin(metrics::write(page, agent)),
     ..Feature::EMPTY
 };

@@ -1,8 +1,9 @@
 //! `--forward`: a reverse proxy that sends each request to the program of the member that owns its key.
 
+use super::RingSettings;
 use super::upstream::Upstream;
 use crate::LOG;
-use crate::settings::Settings;
+use crate::launch::Launch;
 use axum::extract::Request;
 use axum::http::Version;
 use axum::http::header::{HOST, HeaderMap, HeaderName, HeaderValue};
@@ -10,6 +11,7 @@ use axum::{Extension, Router};
 use bruit::Node;
 use bruit::ring::forward::Forward;
 use bruit_http::{Caller, ConnectionLimit, Problem, Server};
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::net::TcpListener;
@@ -20,31 +22,37 @@ const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 /// At most one failed request is logged in this interval.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
+/// The socket at `forward`, until the node has started.
+pub(super) struct ForwardListener {
+    socket: TcpListener,
+    pub(super) address: SocketAddr,
+}
+
 /// The agent's reverse proxy.
 pub(crate) struct Forwarder {
     pub(super) forward: Forward,
     /// Monitors the program that serves this agent's keys.
     pub(super) upstream: Arc<Upstream>,
-    upstream_address: String,
 }
 
-impl Forwarder {
-    /// Creates the forwarder if the settings enable it.
-    pub(crate) fn new(node: &Node, settings: &Settings) -> Option<Forwarder> {
-        let ring = &settings.ring;
-        let upstream_address = ring.forward.as_ref().and(ring.upstream.clone())?;
-        let forward = Forward::new(node).ok()?.key_header(ring.key_header.clone()?).serve_while_draining();
-        let forward = forward.timeout(ring.forward_timeout).stream_timeout(ring.forward_stream_timeout);
-        let forward = forward.upstream_keepalive(ring.upstream_keepalive);
-        Some(Forwarder { upstream: Upstream::monitor(upstream_address.clone(), forward.clone()), forward, upstream_address })
+pub(super) async fn listen(launch: &mut Launch) -> anyhow::Result<()> {
+    if let Some(socket) = launch.listen(launch.settings.get::<RingSettings>().forward.clone()).await? {
+        launch.state.insert(Arc::new(ForwardListener { address: socket.local_addr()?, socket }));
     }
+    Ok(())
+}
 
-    /// Starts accepting requests on `listener`.
-    pub(crate) fn serve(&self, listener: TcpListener, settings: &Settings) -> Server {
-        let limit = ConnectionLimit::new(settings.ring.forward_connections.min(bruit_http::raise_descriptors() / 3).max(1));
-        let router = router(self.forward.clone(), self.upstream_address.clone());
-        Server::proxy(listener, limit, router, settings.leave_within, settings.ring.forward_timeout)
-    }
+/// Starts accepting requests, if the settings enable the forwarder.
+pub(super) fn start(launch: &mut Launch, node: &Node) {
+    let ring = launch.settings.get::<RingSettings>();
+    let Some(ForwardListener { socket, .. }) = launch.state.take() else { return };
+    let (Ok(forward), Some(key_header), Some(upstream)) = (Forward::new(node), &ring.key_header, &ring.upstream) else { return };
+    let forward = forward.key_header(key_header.clone()).serve_while_draining().upstream_keepalive(ring.upstream_keepalive);
+    let forward = forward.timeout(ring.forward_timeout).stream_timeout(ring.forward_stream_timeout);
+    let limit = ConnectionLimit::new(ring.forward_connections.min(bruit_http::raise_descriptors() / 3).max(1));
+    let router = router(forward.clone(), upstream.clone());
+    launch.servers.push(Server::proxy(socket, limit, router, launch.settings.leave_within, ring.forward_timeout));
+    launch.state.insert(Arc::new(Forwarder { upstream: Upstream::monitor(upstream.clone(), forward.clone()), forward }));
 }
 
 /// Returns a router that proxies every request. Requests for the agent's own keys go to `upstream`.

@@ -1,6 +1,6 @@
 //! Metrics for the ring and for request forwarding.
 
-use super::Forwarder;
+use super::{Forwarder, RingSettings};
 use crate::agent::Agent;
 use crate::health::Freshness;
 use crate::metrics::Exposition;
@@ -12,7 +12,7 @@ use bruit_http::Problem;
 const VERSION_BITS: u32 = 48;
 
 pub(super) async fn write(page: &mut Exposition, agent: &Agent) -> Result<(), Problem> {
-    if agent.settings().ring.status.is_none() {
+    if agent.settings().get::<RingSettings>().status.is_none() {
         return Ok(());
     }
     let snapshot = agent.node.ring().snapshot()?;
@@ -43,7 +43,7 @@ pub(super) async fn write(page: &mut Exposition, agent: &Agent) -> Result<(), Pr
             snapshot.version() >> (u64::BITS - VERSION_BITS),
         );
     }
-    if let Some(Forwarder { forward, upstream, .. }) = &agent.forwarder {
+    if let Some(Forwarder { forward, upstream, .. }) = agent.state.get().as_deref() {
         let help = "1 if the program at `upstream` accepts connections. If not, start it or correct the setting.";
         page.gauge("upstream_up", help, u8::from(upstream.problem(Freshness::Cached).await.is_none()));
         page.counters("forwards_total", "Requests received on the forwarding port, by outcome.", "what", forward.counts());

@@ -1,5 +1,6 @@
 //! Routes that read the catalog of the cluster.
 
+use super::Registry;
 use super::commands::problem;
 use crate::agent::Agent;
 use axum::Json;
@@ -30,7 +31,7 @@ pub(super) async fn instances(State(agent): State<Arc<Agent>>, Query(query): Que
 }
 
 pub(super) fn read(agent: &Agent) -> Result<Catalog, Problem> {
-    agent.services.services.catalog().map_err(problem)
+    agent.state::<Registry>().services.catalog().map_err(problem)
 }
 
 /// Validates a name, and returns it in lower case.

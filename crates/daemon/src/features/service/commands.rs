@@ -49,14 +49,14 @@ where
     F: Future<Output = Result<Service, Refusal>> + Send + 'static,
 {
     let name = service_name(name)?;
-    let outcome = tokio::spawn(command(Arc::clone(&agent.services), name.clone())).await;
+    let outcome = tokio::spawn(command(agent.state(), name.clone())).await;
     let service = outcome.map_err(|_| problem(ServiceError::Stopped))?.map_err(|refusal| refused(&name, refusal))?;
     Ok(Json(LocalService {
         name,
         port: service.port(),
         status: status(service.status()),
         reason: service.reason().map(Into::into),
-        persistent: agent.services.is_persistent(),
+        persistent: agent.state::<Registry>().is_persistent(),
     }))
 }
 

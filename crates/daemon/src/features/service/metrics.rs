@@ -1,5 +1,6 @@
 //! The metrics of the catalog and of the local checks.
 
+use super::Registry;
 use super::catalog::{status, summaries};
 use crate::agent::Agent;
 use crate::metrics::{Exposition, escaped};
@@ -8,7 +9,7 @@ use bruit_api::service::InstanceStatus::{Draining, Failing, Passing};
 use std::sync::atomic::Ordering::Relaxed;
 
 pub(super) fn write(page: &mut Exposition, agent: &Agent) {
-    let registry = &agent.services;
+    let registry = agent.state::<Registry>();
     let catalog = match registry.services.catalog() {
         Err(ServiceError::PartialMembership) => return,
         catalog => catalog.ok(),

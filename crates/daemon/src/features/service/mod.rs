@@ -17,36 +17,36 @@ mod tls;
 
 use super::Feature;
 use crate::agent::Agent;
-use crate::health::Health;
+use crate::api::Rule;
+use crate::health::{Health, name_some};
+use crate::launch::Launch;
 use crate::settings::{Fault, Location, Settings};
+use crate::type_map::TypeMap;
 use axum::routing::{delete, get, post, put};
 use bruit::service::MAX_SERVICES_PER_NODE;
 use bruit::{Builder, CallError, Membership, Stopped};
 use bruit_api::health::HealthCheck;
 use bruit_http::Routes;
+use registry::Registry;
+use restore::Restored;
+use settings::ServiceSettings;
 use std::future::ready;
 use std::sync::Arc;
 use table::Source;
 
-pub(crate) use registry::Registry;
-pub(crate) use restore::{RestoreError, Restored};
-pub(crate) use settings::{FIELDS, ServiceSettings, to_fields};
-
 const LOG: &str = "bruit::agent::service";
 /// The maximum number of members that a health check names.
 const MAX_NAMED_MEMBERS: usize = 3;
+const RULES: &[Rule] = &[Rule::FullMembership("service discovery"), Rule::WaitsForCluster];
 
 pub(super) const FEATURE: Feature = Feature {
-    cluster_paths: &["/v1/services", "/v1/instances", "/v1/sd"],
     routes,
-    full_membership_paths: &[
-        ("/v1/services", "service discovery"),
-        ("/v1/instances", "service discovery"),
-        ("/v1/sd", "service discovery"),
-    ],
+    paths: &[("/v1/services", RULES), ("/v1/instances", RULES), ("/v1/sd", RULES)],
     settings: settings::SETTINGS,
     errors: settings::errors,
-    configure: |node, settings, _| configure(node, settings),
+    prepare: |launch| Box::pin(prepare(launch)),
+    configure,
+    start: |launch, node| Box::pin(Registry::start(launch, node)),
     reload_errors,
     reload: |agent, new, changed| Box::pin(reload(agent, new, changed)),
     health: |health, agent, _| Box::pin(check(health, agent)),
@@ -72,17 +72,25 @@ fn routes() -> Routes<Arc<Agent>> {
     ]
 }
 
-fn configure(node: Builder, settings: &Settings) -> Builder {
+async fn prepare(launch: &mut Launch) -> anyhow::Result<()> {
+    let restored = Restored::start(&launch.settings, launch.http_addresses.as_slice().into()).await?;
+    launch.state.insert(Arc::new(restored));
+    Ok(())
+}
+
+fn configure(node: Builder, settings: &Settings, state: &TypeMap) -> Builder {
     if settings.membership == Membership::Partial {
         return node;
     }
-    settings.services.initial.iter().cloned().fold(node.services_stale_for(settings.services.stale_for), Builder::service)
+    let services = state.get::<Restored>().map(|restored| restored.services()).unwrap_or_default();
+    services.into_iter().fold(node.services_stale_for(settings.get::<ServiceSettings>().stale_for), Builder::service)
 }
 
 fn reload_errors(agent: &Agent, new: &Settings) -> Vec<Fault> {
-    let configured = &new.services.configured;
+    let configured = &new.get::<ServiceSettings>().configured;
     let is_registered = |(name, source): &(&String, Source)| *source == Source::Api && !configured.contains_key(*name);
-    let registered = agent.services.table().instances.iter().map(|(name, one)| (name, one.source)).filter(is_registered).count();
+    let registry = agent.state::<Registry>();
+    let registered = registry.table().instances.iter().map(|(name, one)| (name, one.source)).filter(is_registered).count();
     let (message, help) = if !configured.is_empty() && agent.loaded().settings.membership == Membership::Partial {
         ("services require full membership, but the running agent has partial membership".into(), "restart the agent")
     } else if configured.len() + registered > MAX_SERVICES_PER_NODE {
@@ -97,7 +105,8 @@ fn reload_errors(agent: &Agent, new: &Settings) -> Vec<Fault> {
 async fn reload(agent: &Agent, new: &Settings, changed: &[&str]) -> Result<(), CallError> {
     if changed.contains(&"services") {
         // A task of its own completes the change even if the client disconnects.
-        let (registry, configured) = (Arc::clone(&agent.services), new.services.configured.clone());
+        let registry = agent.state::<Registry>();
+        let configured = new.get::<ServiceSettings>().configured.clone();
         _ = tokio::spawn(async move { registry.reconfigure(&configured).await }).await;
     }
     Ok(())
@@ -105,26 +114,23 @@ async fn reload(agent: &Agent, new: &Settings, changed: &[&str]) -> Result<(), C
 
 /// A rolling restart moves on once this agent is ready, so by then the members must have its instances with their true status.
 async fn check(health: &mut Health, agent: &Agent) -> Result<(), Stopped> {
-    if agent.services.table().instances.is_empty() {
+    let registry = agent.state::<Registry>();
+    if registry.table().instances.is_empty() {
         return Ok(());
     }
-    let problem = if agent.services.is_starting() {
+    let problem = if registry.is_starting() {
         Some("the first check of a service has not finished yet".into())
     } else {
-        agent.services.services.unconfirmed().await.ok().flatten().map(|members| describe_unconfirmed(&members))
+        registry.services.unconfirmed().await.ok().flatten().map(|members| describe_unconfirmed(&members))
     };
     health.require(HealthCheck::Services, problem);
     Ok(())
 }
 
 fn describe_unconfirmed(members: &[String]) -> String {
-    let names = members[..members.len().min(MAX_NAMED_MEMBERS)].join(", ");
     let problem = "this agent's services are not confirmed by";
-    match members.len().saturating_sub(MAX_NAMED_MEMBERS) {
-        _ if members.is_empty() => {
-            format!("{problem} any member yet, because it is not in contact with its cluster; see the other checks")
-        }
-        0 => format!("{problem} {names} yet; if this lasts, check that UDP reaches them"),
-        more => format!("{problem} {names} and {more} more yet; if this lasts, check that UDP reaches them"),
+    if members.is_empty() {
+        return format!("{problem} any member yet, because it is not in contact with its cluster; see the other checks");
     }
+    format!("{problem} {} yet; if this lasts, check that UDP reaches them", name_some(members, MAX_NAMED_MEMBERS))
 }

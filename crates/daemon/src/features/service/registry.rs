@@ -7,11 +7,11 @@ use super::restore::{FILE, Restored};
 use super::table::{Definitions, LocalInstance, Saved, Source, Table};
 use super::target::{Target, TargetError};
 use crate::data_file::DataFile;
+use crate::launch::Launch;
 use bruit::Node;
 use bruit::service::{MAX_SERVICES_PER_NODE, Service, ServiceError, Services};
 use std::collections::BTreeMap;
 use std::io;
-use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -48,13 +48,14 @@ pub(crate) struct Registry {
 }
 
 impl Registry {
-    /// Takes over a node that was started with the `restored` services.
-    pub(crate) async fn start(node: &Node, data_dir: Option<&Path>, Restored { table, saved }: Restored) -> Arc<Registry> {
+    /// Takes over a node that was started with the restored services.
+    pub(super) async fn start(launch: &mut Launch, node: &Node) -> anyhow::Result<()> {
+        let Restored { table, saved } = launch.state.take().expect("the services were restored");
         let registry = Arc::new(Registry {
             services: node.services(),
             signals: Arc::clone(&table.signals),
             table: Mutex::new(table),
-            file: data_dir.zip(saved).map(|(dir, saved)| DataFile::open(dir, FILE, saved)),
+            file: launch.settings.data_dir.as_deref().zip(saved).map(|(dir, saved)| DataFile::open(dir, FILE, saved)),
             changing: Default::default(),
             published: Default::default(),
             is_starting: AtomicBool::new(true),
@@ -64,7 +65,8 @@ impl Registry {
         registry.signals.unsaved.notify_one();
         tokio::spawn(Arc::clone(&registry).keep_published());
         tokio::spawn(Arc::clone(&registry).keep_saved());
-        registry
+        launch.state.insert(registry);
+        Ok(())
     }
 
     pub(super) fn table(&self) -> MutexGuard<'_, Table> {

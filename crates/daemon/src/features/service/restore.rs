@@ -1,19 +1,20 @@
 //! Restores the agent's services before its node starts, so that the node's first announcement has their true status.
 
-use super::LOG;
 use super::definition::Definition;
 use super::table::{Definitions, Saved, Source, Table, log_superseded};
+use super::{LOG, ServiceSettings};
 use crate::data_file;
+use crate::launch::Permanent;
 use crate::settings::Settings;
+use anyhow::{Result, anyhow};
 use bruit::Membership;
 use bruit::service::{MAX_SERVICES_PER_NODE, Service};
 use futures_util::future::join_all;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
-use std::{error, fmt};
 use tokio::time::timeout;
 use tracing::warn;
 
@@ -23,28 +24,16 @@ pub(super) const FILE: &str = "services.json";
 /// second. A slower check delays only readiness.
 const FIRST_CHECK_WAIT: Duration = Duration::from_millis(750);
 
-/// The saved services cannot be used. Starting without them would lose registrations and end drains.
-#[derive(Debug)]
-pub(crate) struct RestoreError {
-    path: PathBuf,
-    cause: io::Error,
-}
-
-impl RestoreError {
-    /// Returns whether another start would fail in the same way.
-    pub(crate) fn is_permanent(&self) -> bool {
-        matches!(self.cause.kind(), ErrorKind::InvalidData | ErrorKind::PermissionDenied | ErrorKind::IsADirectory)
+/// Returns the error for saved services that cannot be used. Starting without them would lose registrations and end drains.
+fn restore_error(path: &Path, cause: &io::Error) -> anyhow::Error {
+    let path = path.display();
+    let message =
+        format!("cannot restore the services from {path}: {cause}; repair the file, or delete it and register them again");
+    match cause.kind() {
+        ErrorKind::InvalidData | ErrorKind::PermissionDenied | ErrorKind::IsADirectory => anyhow!(Permanent(message)),
+        _ => anyhow!(message),
     }
 }
-
-impl fmt::Display for RestoreError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (path, cause) = (self.path.display(), &self.cause);
-        write!(f, "cannot restore the services from {path}: {cause}; repair the file, or delete it and register them again")
-    }
-}
-
-impl error::Error for RestoreError {}
 
 /// The services that an agent starts with. Their checks are running.
 pub(crate) struct Restored {
@@ -55,8 +44,9 @@ pub(crate) struct Restored {
 
 impl Restored {
     /// Reads the saved services, which blocks, and runs the first checks. `listeners` are the agent's HTTP listeners.
-    pub(crate) async fn start(settings: &Settings, listeners: Arc<[SocketAddr]>) -> Result<Restored, RestoreError> {
-        let (mut table, configured) = (Table::new(listeners), &settings.services.configured);
+    pub(crate) async fn start(settings: &Settings, listeners: Arc<[SocketAddr]>) -> Result<Restored> {
+        let mut table = Table::new(listeners);
+        let configured = &settings.get::<ServiceSettings>().configured;
         let (saved, registered) = match settings.data_dir.as_ref().map(|dir| dir.join(FILE)) {
             Some(path) if settings.membership == Membership::Partial => {
                 if path.exists() {
@@ -66,7 +56,7 @@ impl Restored {
             }
             Some(path) => {
                 let read = data_file::read(&path).and_then(|saved| Ok((registered(&saved, configured)?, saved)));
-                read.map(|(registered, saved)| (saved, registered)).map_err(|cause| RestoreError { path, cause })?
+                read.map(|(registered, saved)| (saved, registered)).map_err(|cause| restore_error(&path, &cause))?
             }
             None => Default::default(),
         };

@@ -2,11 +2,11 @@
 
 use super::definition::Definition;
 use super::table::Definitions;
-use crate::settings::Shape::{Services, Text};
+use crate::settings::Shape::{self, Text};
 use crate::settings::value::{decode_tag, number, parse_duration, same_name, word};
-use crate::settings::{Fault, Invalid, Setting, Settings, Values, invalid, location, nearest};
+use crate::settings::{Fault, Invalid, Setting, Settings, Tables, Values, fault, invalid, nearest};
 use bruit::Membership;
-use bruit::service::{MAX_SERVICES_PER_NODE, Service};
+use bruit::service::MAX_SERVICES_PER_NODE;
 use bruit_api::service::Registration;
 use serde_json::Value;
 use std::sync::Arc;
@@ -14,17 +14,26 @@ use std::time::Duration;
 
 #[rustfmt::skip]
 pub(super) const SETTINGS: &[Setting] = &[
-    Setting::new("services_stale_for", Text, |s, v| stale_time(v).map(|x| s.services.stale_for = x))
+    Setting::new("services_stale_for", Text, |s, v| stale_time(v).map(|x| s.edit::<ServiceSettings>().stale_for = x))
         .default("5m").takes("a duration of up to 7 days")
         .help("How long an agent that has lost all its peers at once answers from its last list of services"),
-    Setting::new("services", Services, add_service)
+    Setting::new("services", Shape::Tables(&TABLES), add_service)
         .takes("a table for each [service](services.md#in-the-settings), up to 64")
-        .reloads(|s, new| s.services.configured = new.services.configured.clone())
+        .reloads(|s, new| s.edit::<ServiceSettings>().configured = new.get::<ServiceSettings>().configured.clone())
         .help("Services that run on this node, and their health checks"),
 ];
 
+const TABLES: Tables = Tables {
+    expected: "a table for each service",
+    example: "web",
+    fields: &FIELDS,
+    field_shape: |field| if same_name(field, "tags") { Shape::Table } else { Shape::Word },
+    list: |s| s.get::<ServiceSettings>().configured.iter().map(|(name, service)| (name.clone(), to_fields(service))).collect(),
+    is_listed_if_empty: true,
+};
+
 /// The fields of a service, in display order.
-pub(crate) const FIELDS: [&str; 10] = [
+const FIELDS: [&str; 10] = [
     "port",
     "tags",
     "check_http",
@@ -44,8 +53,6 @@ const MAX_STALE_TIME: Duration = Duration::from_secs(7 * 86_400);
 pub(crate) struct ServiceSettings {
     pub(crate) configured: Definitions,
     pub(crate) stale_for: Duration,
-    /// The services that the node announces at its start. They are restored and checked, not configured.
-    pub(crate) initial: Vec<Service>,
 }
 
 fn stale_time(texts: &mut [String]) -> Result<Duration, Invalid> {
@@ -59,7 +66,7 @@ fn add_service(settings: &mut Settings, texts: &mut Vec<String>) -> Result<(), I
     let parsed = registration(fields).and_then(|registration| Definition::new(name, registration).map_err(invalid));
     let definition = parsed.map_err(|why| Invalid { message: format!("service `{name}`: {}", why.message), ..why })?;
     *name = definition.name().into();
-    let configured = &mut settings.services.configured;
+    let configured = &mut settings.edit::<ServiceSettings>().configured;
     if configured.insert(name.clone(), Arc::new(definition)).is_some() {
         return Err(invalid(format!("the service `{name}` is defined twice: names are not case-sensitive")));
     }
@@ -115,7 +122,7 @@ fn unknown_field(field: &str) -> Invalid {
 }
 
 /// Returns the fields that were given for a service, as they appear in the configuration file.
-pub(crate) fn to_fields(definition: &Definition) -> Value {
+fn to_fields(definition: &Definition) -> Value {
     let Ok(Value::Object(fields)) = serde_json::to_value(&definition.registration) else { unreachable!("a struct") };
     let field = |(name, value): (String, Value)| match name.strip_suffix("_ms").zip(value.as_u64()) {
         Some((name, ms)) => (name.to_owned(), humantime::format_duration(Duration::from_millis(ms)).to_string().into()),
@@ -125,10 +132,8 @@ pub(crate) fn to_fields(definition: &Definition) -> Value {
 }
 
 pub(super) fn errors(settings: &Settings, values: &Values) -> Vec<Fault> {
-    let is_refused = settings.membership == Membership::Partial && !settings.services.configured.is_empty();
-    Vec::from_iter(is_refused.then(|| Fault {
-        message: "services require full membership, but membership is `partial`".into(),
-        at: location(values, "membership"),
-        help: Some("remove the [services] tables, or set membership to `full`".into()),
-    }))
+    let is_refused = settings.membership == Membership::Partial && !settings.get::<ServiceSettings>().configured.is_empty();
+    let message = "services require full membership, but membership is `partial`";
+    let help = "remove the [services] tables, or set membership to `full`";
+    Vec::from_iter(is_refused.then(|| fault(values, "membership", message, help)))
 }

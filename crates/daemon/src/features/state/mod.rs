@@ -7,16 +7,20 @@ mod settings;
 
 use super::Feature;
 use crate::agent::Agent;
+use crate::api::Rule::{FullMembership, ReadsStore, WaitsForCluster};
 use crate::settings::Settings;
-use bruit::{CallError, Membership};
+use bruit::{CallError, Membership, StateConfig};
 
 pub(super) const FEATURE: Feature = Feature {
-    cluster_paths: &["/v1/state"],
     routes: routes::routes,
-    full_membership_paths: &[("/v1/state", "endpoint state"), ("/v1/phi", "endpoint state")],
+    paths: &[
+        ("/v1/state", &[FullMembership("endpoint state"), WaitsForCluster]),
+        ("/v1/state/namespaces", &[ReadsStore]),
+        ("/v1/phi", &[FullMembership("endpoint state")]),
+    ],
     settings: settings::SETTINGS,
     configure: |node, settings, _| {
-        if settings.membership == Membership::Partial { node } else { node.state(settings.state.clone()) }
+        if settings.membership == Membership::Partial { node } else { node.state(StateConfig::clone(&settings.get())) }
     },
     reload: |agent, new, changed| Box::pin(reload(agent, new, changed)),
     metrics: |page, agent| Box::pin(metrics::write(page, agent)),
@@ -25,7 +29,7 @@ pub(super) const FEATURE: Feature = Feature {
 
 async fn reload(agent: &Agent, new: &Settings, changed: &[&str]) -> Result<(), CallError> {
     if changed.contains(&"state.schema") {
-        agent.node.state().set_schemas(new.state.schemas.clone()).await?;
+        agent.node.state().set_schemas(new.get::<StateConfig>().schemas.clone()).await?;
     }
     Ok(())
 }

@@ -6,7 +6,7 @@ use crate::settings::word;
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
-use bruit::{Detector, Disagreement, HeartbeatStats, PeerId, Status};
+use bruit::{Detector, Disagreement, HeartbeatStats, PeerId, StateConfig, Status};
 use bruit_api::state::{self as api, Liveness, NodePhi, NodeQuery, PhiReport};
 use bruit_http::{JsonResult, Problem, ProblemCode, Query};
 use bruit_observer::{Names, rounded, unix_ms};
@@ -17,7 +17,7 @@ use std::time::SystemTime;
 /// Returns the phi of each remote node, sorted by name, and the recent disagreements between phi and SWIM.
 pub(super) async fn phi(State(agent): State<Arc<Agent>>, Query(query): Query<NodeQuery>) -> JsonResult<PhiReport> {
     let (node, only) = (&agent.node, query.node);
-    let settings = agent.settings().state;
+    let settings = agent.loaded().settings.get::<StateConfig>();
     if settings.detector == Detector::Swim {
         let detail =
             "heartbeats are disabled because the detector is swim: start all agents with `--state-detector both` or `phi`";

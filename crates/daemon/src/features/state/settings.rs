@@ -1,13 +1,13 @@
 //! The `[state]` settings: gossip rounds, the failure detector and value schemas.
 
-use crate::settings::Shape::{Number, Schemas, Text, Word};
+use crate::settings::Shape::{Number, Tables, Text, Word};
 use crate::settings::value::{choice, number, parse_duration};
 use crate::settings::{Invalid, Setting, Settings, invalid, schema};
 use bruit::{Detector, Key, StateConfig};
 
 #[rustfmt::skip]
 pub(super) const SETTINGS: &[Setting] = &[
-    Setting::new("state.detector", Word, |s, v| choice(v, &DETECTORS).map(|x| s.state.detector = x))
+    Setting::new("state.detector", Word, |s, v| choice(v, &DETECTORS).map(|x| s.edit::<StateConfig>().detector = x))
         .flag("--state-detector", "DETECTOR").default("swim").takes("`swim`, `phi`, `both`")
         .help("Failure detector for endpoint state: swim, phi, or both (SWIM decides, and phi is computed for comparison). \
                Must be the same on all nodes"),
@@ -21,26 +21,29 @@ pub(super) const SETTINGS: &[Setting] = &[
     Setting::new("state.peers", Number, |s, v| number(v, "an integer").and_then(|x| update(s, |state| state.round.live = x)))
         .default("1").takes("1 to 3")
         .help("Number of live nodes contacted in each gossip round"),
-    Setting::new("state.spread", Word, |s, v| choice(v, &[("push", true), ("none", false)]).map(|x| s.state.spread = x))
+    Setting::new("state.spread", Word, |s, v| choice(v, &SPREADS).map(|x| s.edit::<StateConfig>().spread = x))
         .default("push").takes("`push`, `none`")
         .help("Whether a change is pushed to peers immediately (push), or spreads only through gossip rounds (none)"),
-    Setting::new("state.schema", Schemas, add_schema)
-        .takes("a table for each key, see below").reloads(|s, new| s.state.schemas = new.state.schemas.clone())
+    Setting::new("state.schema", Tables(&schema::tables(|s| schema::list(&s.get::<StateConfig>().schemas))), add_schema)
+        .takes("a table for each key, see below")
+        .reloads(|s, new| s.edit::<StateConfig>().schemas = new.get::<StateConfig>().schemas.clone())
         .help("Schemas that restrict the values of endpoint state keys"),
 ];
 
 /// The values of `state.detector`.
 pub(super) const DETECTORS: [(&str, Detector); 3] = [("swim", Detector::Swim), ("phi", Detector::Phi), ("both", Detector::Both)];
+/// The values of `state.spread`.
+const SPREADS: [(&str, bool); 2] = [("push", true), ("none", false)];
 
 /// The maximum number of schemas: one for each value that a node may have.
 const MAX_SCHEMAS: usize = bruit::Endpoint::MAX_VALUES;
 
 /// Applies `change` to the endpoint state settings, unless the result is out of range.
 fn update(settings: &mut Settings, change: impl FnOnce(&mut StateConfig)) -> Result<(), Invalid> {
-    let mut state = settings.state.clone();
+    let mut state = StateConfig::clone(&settings.get());
     change(&mut state);
     state.check().map_err(|bad| invalid(bad.to_string()))?;
-    settings.state = state;
+    *settings.edit() = state;
     Ok(())
 }
 
@@ -48,8 +51,9 @@ fn update(settings: &mut Settings, change: impl FnOnce(&mut StateConfig)) -> Res
 fn add_schema(settings: &mut Settings, texts: &mut Vec<String>) -> Result<(), Invalid> {
     let (word, schema) = schema::parse(texts)?;
     let key = key(word)?;
-    settings.state.schemas.insert(key, schema);
-    if settings.state.schemas.len() > MAX_SCHEMAS {
+    let schemas = &mut settings.edit::<StateConfig>().schemas;
+    schemas.insert(key, schema);
+    if schemas.len() > MAX_SCHEMAS {
         return Err(invalid(format!("too many schemas: a node has at most {MAX_SCHEMAS} keys")));
     }
     Ok(())

@@ -1,6 +1,7 @@
 //! The data directory.
 
 use super::Feature;
+use super::encryption::AgentKeys;
 use crate::LOG;
 use crate::agent::Agent;
 use crate::health::Health;
@@ -28,7 +29,7 @@ fn spawn(agent: &Arc<Agent>) {
 }
 
 async fn check(health: &mut Health, agent: &Agent) -> Result<(), Stopped> {
-    let failure = agent.node.handle().storage().failing.or_else(|| agent.keys.write_error());
+    let failure = agent.node.handle().storage().failing.or_else(|| agent.state::<AgentKeys>().write_error());
     health.report(HealthCheck::Stored, failure.as_ref().map(|why| format!("the data directory cannot be written: {why}")));
     health.disk = failure;
     Ok(())

@@ -4,11 +4,13 @@
 //! command restores the configured value.
 
 use crate::data_file::{self, DataFile};
+use crate::launch::Launch;
 use crate::settings::Settings;
 use bruit::{CallError, Node, Tags};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::Arc;
 use tokio::sync::Mutex;
 use tracing::{info, warn};
 
@@ -105,12 +107,14 @@ pub(crate) struct AgentTags {
 }
 
 impl AgentTags {
-    /// Takes over a node that was started with the `restored` tags, and discards the saved changes that the settings supersede.
-    pub(crate) async fn new(node: Node, settings: &Settings, restored: Restored) -> AgentTags {
+    /// Takes over a node that was started with the restored tags, and discards the saved changes that the settings supersede.
+    pub(super) async fn start(Launch { settings, state, .. }: &mut Launch, node: &Node) -> anyhow::Result<()> {
+        let restored: Restored = state.take().expect("the tags were restored");
         let file = settings.data_dir.as_deref().map(|dir| DataFile::open(dir, FILE, restored.saved));
-        let tags = AgentTags { node, configured: Mutex::new(settings.tags.clone()), file };
+        let tags = AgentTags { node: node.clone(), configured: Mutex::new(settings.tags.clone()), file };
         let _logged = tags.save(changes(&settings.tags, &restored.tags)).await;
-        tags
+        state.insert(Arc::new(tags));
+        Ok(())
     }
 
     /// Replaces all tags.

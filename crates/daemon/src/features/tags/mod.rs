@@ -7,14 +7,17 @@ use super::Feature;
 use crate::agent::Agent;
 use crate::settings::Shape::Table;
 use crate::settings::{Setting, Settings, read};
-use bruit::CallError;
-
-pub(crate) use changes::{AgentTags, Restored};
+use crate::type_map::TypeMap;
+use bruit::{Builder, CallError};
+use changes::{AgentTags, Restored};
+use std::sync::Arc;
 
 pub(super) const FEATURE: Feature = Feature {
     routes: routes::routes,
     settings: SETTINGS,
-    configure: |node, settings, _| settings.tags.iter().fold(node, |node, (key, value)| node.tag(key, value)),
+    restore: |launch| Restored::read(&launch.settings).map(|restored| launch.state.insert(Arc::new(restored))),
+    configure,
+    start: |launch, node| Box::pin(AgentTags::start(launch, node)),
     reload: |agent, new, changed| Box::pin(reload(agent, new, changed)),
     ..Feature::EMPTY
 };
@@ -26,9 +29,14 @@ const SETTINGS: &[Setting] = &[
         .help("Tag for this node. Tags are visible to all members and can select the recipients of an event"),
 ];
 
+fn configure(node: Builder, _: &Settings, state: &TypeMap) -> Builder {
+    let restored = state.get::<Restored>().expect("the tags were restored");
+    restored.tags.iter().fold(node, |node, (key, value)| node.tag(key, value))
+}
+
 async fn reload(agent: &Agent, new: &Settings, changed: &[&str]) -> Result<(), CallError> {
     if changed.contains(&"tags") {
-        agent.tags.reconfigure(&new.tags).await?;
+        agent.state::<AgentTags>().reconfigure(&new.tags).await?;
     }
     Ok(())
 }

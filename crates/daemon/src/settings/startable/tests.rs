@@ -87,9 +87,17 @@ async fn agent_starts_with_every_valid_configuration() {
 }
 
 /// Binds the listeners and runs the node as an agent does, but without creating the control socket.
-async fn start(Loaded { settings, .. }: &Loaded) -> anyhow::Result<()> {
-    let (_http, forward) = (crate::listen(&settings.http).await?, crate::listen(&settings.ring.forward).await?);
-    let node = crate::bind(settings, forward.as_ref().map(|at| at.local_addr().unwrap())).await?.start().await?;
+async fn start(loaded: &Loaded) -> anyhow::Result<()> {
+    let settings = &loaded.settings;
+    let mut launch = crate::restore(loaded).map_err(anyhow::Error::msg)?;
+    let _http = launch.listen(settings.http.clone()).await?;
+    // The DNS server would keep its port until the process exits.
+    if loaded.values.iter().all(|(setting, _)| setting.name != "dns.address") {
+        for feature in crate::features::FEATURES {
+            (feature.listen)(&mut launch).await?;
+        }
+    }
+    let node = crate::bind(&launch).await?.start().await?;
     let socket = crate::socket_path::socket("/run/user/1000/bruit".as_ref(), node.name());
     anyhow::ensure!(socket.as_os_str().len() <= crate::socket_path::MAX_PATH, "{socket:?} is too long");
     match node.aggregate().query(bruit::Query::names(), Duration::ZERO).await {

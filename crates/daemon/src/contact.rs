@@ -1,6 +1,7 @@
 //! Explains why the agent is not in contact with its cluster, and what ends that.
 
 use crate::agent::Agent;
+use crate::health::name_some;
 use bruit::lifecycle::{Status, Wait};
 use bruit::stacks::lifecycle::Unready;
 use bruit::{Full, Stopped};
@@ -71,7 +72,7 @@ impl Report {
             }
             Wait::Seeds => {
                 let cause = match self.has_peers {
-                    true => format!("the seed at {} has not answered yet", list(&self.missing_seeds)),
+                    true => format!("the seed at {} has not answered yet", name_some(&self.missing_seeds, MAX_NAMED)),
                     false => format!("no seed ({}) has answered yet", seeds()),
                 };
                 format!("{cause}; {}; {WITHOUT_SEED}", self.network_remedy(agent).await?)
@@ -93,7 +94,7 @@ impl Report {
             _ if self.is_partial => String::new(),
             [] => String::new(),
             [name] => format!("; if {name} is gone for good, run `bruit force-leave --dead`"),
-            names => format!("; if {} are gone for good, run `bruit force-leave --dead`", list(names)),
+            names => format!("; if {} are gone for good, run `bruit force-leave --dead`", name_some(names, MAX_NAMED)),
         }
     }
 
@@ -117,13 +118,5 @@ impl Report {
             }
             None => "check that other agents are running, and that UDP and TCP reach them".into(),
         })
-    }
-}
-
-fn list(items: &[impl ToString]) -> String {
-    let named = items.iter().take(MAX_NAMED).map(ToString::to_string).collect::<Vec<_>>().join(", ");
-    match items.len().saturating_sub(MAX_NAMED) {
-        0 => named,
-        more => format!("{named} and {more} more"),
     }
 }

@@ -1,8 +1,8 @@
 //! Keeps the API of an agent that has not found its cluster from giving false answers.
 
-use super::report::Report;
+use super::{Rule, rules};
 use crate::agent::Agent;
-use crate::features::FEATURES;
+use crate::contact::Report;
 use axum::extract::{Request, State};
 use axum::http::{Method, StatusCode};
 use axum::middleware::Next;
@@ -20,11 +20,6 @@ const HOLD_TIME: Duration = Duration::from_secs(5);
 /// How long it waits afterwards for the seeds to agree.
 const AGREEMENT_TIME: Duration = Duration::from_secs(3);
 
-/// The routes that read the key-value store, whose replica is served during a partition. Nothing else outlasts a restart.
-const STORED_PATHS: [&str; 2] = ["/v1/kv", "/v1/state/namespaces"];
-/// The route that lists the slots that would move. Without the other members, that list is empty.
-const PLAN_PATH: &str = "/v1/ring/plan";
-
 /// Returns whether the search is about to end without anybody's help.
 fn is_starting(status: Status) -> bool {
     status.phase == Phase::Searching && matches!(status.wait, Some(Wait::Listening | Wait::SeedsSearching | Wait::Confirmation))
@@ -41,17 +36,14 @@ async fn hold(agent: &Agent) {
 
 /// Delays a request for the cluster's data while the agent starts. Replaces "not found" by "not synced" while it has no contact
 /// with its cluster, and adds the cause and the remedy to the latter.
-pub(crate) async fn gate(State(agent): State<Arc<Agent>>, request: Request, next: Next) -> Response {
-    if is_starting(agent.node.lifecycle()) {
-        let mut prefixes = FEATURES.iter().flat_map(|feature| feature.cluster_paths);
-        if prefixes.any(|prefix| crate::api::is_below(request.uri().path(), prefix)) {
-            hold(&agent).await;
-        }
+pub(super) async fn gate(State(agent): State<Arc<Agent>>, request: Request, next: Next) -> Response {
+    let rules = rules(request.uri().path());
+    if rules.contains(&Rule::WaitsForCluster) && is_starting(agent.node.lifecycle()) {
+        hold(&agent).await;
     }
     let before = agent.node.lifecycle();
-    let is_stored = STORED_PATHS.iter().any(|prefix| crate::api::is_below(request.uri().path(), prefix));
-    let reads_live_view = !is_stored && (request.method() == Method::GET || request.uri().path().ends_with("/ping"));
-    let is_plan = request.uri().path() == PLAN_PATH;
+    let is_read = request.method() == Method::GET || rules.contains(&Rule::ReadsLiveView);
+    let reads_live_view = is_read && !rules.contains(&Rule::ReadsStore);
     let response = next.run(request).await;
     let is_explained = match response.extensions().get::<ProblemCode>() {
         Some(ProblemCode::NotSynced) => true,
@@ -59,7 +51,7 @@ pub(crate) async fn gate(State(agent): State<Arc<Agent>>, request: Request, next
         Some(
             ProblemCode::UnknownKey | ProblemCode::UnknownMember | ProblemCode::UnknownNamespace | ProblemCode::UnknownNumber,
         ) => before.phase == Phase::Searching || (before.phase == Phase::CutOff && reads_live_view),
-        None => is_plan && !before.has_found_cluster,
+        None => rules.contains(&Rule::NeedsCluster) && !before.has_found_cluster,
         _ => false,
     };
     if !is_explained || (before.wait.is_none() && agent.node.lifecycle().wait.is_none()) {
