@@ -171,6 +171,8 @@ async fn serve(
         (feature.start)(&mut listening.launch, &node).await?;
     }
     let agent = Arc::new(Agent::new(node, options, loaded, log, &listening.launch));
+    // This copy would keep encryption keys in memory after a reload has replaced them.
+    drop(std::mem::take(&mut listening.launch.settings));
     listening.routes.send_replace(Some(api::router(Arc::clone(&agent))));
     listening.monitoring.iter().for_each(|monitoring| monitoring.attach(&agent));
     if let Some(damage) = agent.node.damage() {

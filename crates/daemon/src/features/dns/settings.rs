@@ -70,9 +70,8 @@ fn ttl(texts: &mut [String]) -> Result<u32, Invalid> {
 pub(super) fn errors(settings: &Settings, values: &Values) -> Vec<Fault> {
     let is_refused = settings.get::<DnsSettings>().address.is_some() && settings.membership == Membership::Partial;
     let message = "DNS requires full membership, but membership is `partial`, with which no agent knows all services";
-    Vec::from_iter(
-        is_refused.then(|| fault(values, "dns.address", message, "remove the DNS address, or set membership to `full`")),
-    )
+    let help = "remove the DNS address, or set membership to `full`";
+    Vec::from_iter(is_refused.then(|| fault(values, "dns.address", message, help)))
 }
 
 #[cfg(test)]
