@@ -6,7 +6,7 @@ use crate::agent::Agent;
 use axum::http::StatusCode;
 use bruit::{KeyId, KeyRing, PeerId};
 use bruit_api::encryption::{ObstacleReason, RotationPhase as Phase, RotationStep};
-use bruit_http::Problem;
+use bruit_http::{Problem, ProblemCode};
 use bruit_rotation::{Change, Coordinator, Request, Step};
 use std::time::Duration;
 use tokio::time::sleep;
@@ -50,7 +50,7 @@ async fn execute(agent: &Agent, step: Step, survey: &mut Survey, is_forced: bool
         Step::Decided => return Ok(Phase::Decided),
         Step::Done => return Ok(Phase::Done),
         Step::WrongKey => {
-            return Err(Problem::new(StatusCode::CONFLICT, "changed", "no rotation to this key is in progress"));
+            return Err(Problem::new(StatusCode::CONFLICT, ProblemCode::Changed, "no rotation to this key is in progress"));
         }
     };
     let phase = match change {
@@ -62,7 +62,7 @@ async fn execute(agent: &Agent, step: Step, survey: &mut Survey, is_forced: bool
         sleep(RETIRE_DELAY).await;
     }
     let retired = if phase == Phase::Retire { survey.retired.clone() } else { Vec::new() };
-    let replies = ask_all(&agent.keys, &ids(survey, &members), &Request::Change { change, is_forced, retired }).await;
+    let replies = ask_all(&agent.state(), &ids(survey, &members), &Request::Change { change, is_forced, retired }).await;
     for (index, reply) in members.iter().zip(&replies) {
         let name = survey.members[*index].record.name();
         if reply.as_ref().is_some_and(|reply| reply.error.is_some()) && survey.obstacles.iter().all(|known| known.node != name) {
@@ -89,7 +89,7 @@ fn generate(survey: &Survey) -> KeyRing {
 /// Asks the holders of a key for it in turn. Gives up at one that does not answer, which the next survey will report.
 async fn fetch(agent: &Agent, id: KeyId, holders: &[PeerId]) -> Option<KeyRing> {
     for holder in holders {
-        let reply = ask_all(&agent.keys, &[*holder], &Request::Fetch(id)).await.pop()??;
+        let reply = ask_all(&agent.state(), &[*holder], &Request::Fetch(id)).await.pop()??;
         if let Some(key) = reply.key.filter(|key| key.primary_id() == id) {
             return Some(key);
         }

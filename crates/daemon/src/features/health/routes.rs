@@ -1,13 +1,14 @@
 //! The health report, and the liveness and readiness probes.
 
 use crate::agent::Agent;
+use crate::features::access::requires_token;
 use crate::health::Health;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::{Extension, Json, routing};
 use bruit_api::access::Scope;
 use bruit_api::health::{self as api, ReadyQuery};
-use bruit_http::{Caller, JsonResult, Problem, Query, Routes};
+use bruit_http::{Caller, JsonResult, Problem, ProblemCode, Query, Routes};
 use std::sync::Arc;
 
 pub(super) fn routes() -> Routes<Arc<Agent>> {
@@ -55,7 +56,7 @@ async fn readyz(
         (false, _) => {
             let problems = report.problems().filter(|_| may_read(&caller, &agent));
             let detail = problems.fold(listed.join(", "), |detail, (_, problem)| detail + "; " + problem);
-            Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, "not-ready", detail))
+            Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, ProblemCode::NotReady, detail))
         }
     }
 }
@@ -63,7 +64,7 @@ async fn readyz(
 /// A listener that takes no tokens, such as that of `metrics`, reveals no more than `--http` does without a token.
 fn may_read(caller: &Caller, agent: &Agent) -> bool {
     match caller {
-        Caller::Network { .. } => !agent.loaded().settings.access.requires_token(),
+        Caller::Network { .. } => !requires_token(&agent.loaded().settings),
         _ => caller.has(&Scope::Read),
     }
 }

@@ -3,11 +3,12 @@
 use super::lost;
 use crate::LOG;
 use crate::agent::Agent;
-use crate::health::Health;
+use crate::health::{Health, name_some};
 use bruit::kv::{Awaiting, Degradation, SyncState};
 use bruit::proto::Time;
 use bruit::stacks::Full;
 use bruit::{Node, PeerId, Stopped};
+use bruit_api::health::HealthCheck;
 use std::time::Duration;
 use tracing::{info, warn};
 
@@ -45,9 +46,9 @@ pub(super) async fn check(health: &mut Health, agent: &Agent) -> Result<(), Stop
     let problems = [&kv.sync, &kv.space, &united, &kv.clock].into_iter().flatten().cloned();
     health.database = problems.reduce(|all, next| all + ". " + &next);
     health.is_leaving |= kv.is_leaving;
-    health.require("whole", kv.sync);
-    health.report("space", kv.space);
-    health.report("united", united);
+    health.require(HealthCheck::Whole, kv.sync);
+    health.report(HealthCheck::Space, kv.space);
+    health.report(HealthCheck::United, united);
     Ok(())
 }
 
@@ -81,10 +82,7 @@ fn awaited_names(full: &Full, now: Time, has_failed: bool) -> Option<String> {
     let awaited = full.members_awaited_by_kv(now).into_iter().filter(|(_, failed)| *failed == has_failed);
     let mut names: Vec<String> = awaited.map(|(peer, _)| name(full, peer)).collect();
     names.sort_unstable();
-    let more = names.len().saturating_sub(MAX_NAMES);
-    names.truncate(MAX_NAMES);
-    let suffix = if more > 0 { format!(" and {more} more") } else { String::new() };
-    (!names.is_empty()).then(|| names.join(", ") + &suffix)
+    (!names.is_empty()).then(|| name_some(&names, MAX_NAMES))
 }
 
 /// Describes the members that the store is waiting for, and how to end each wait.

@@ -7,6 +7,7 @@ mod read;
 mod stream;
 mod write;
 
+use super::Replica;
 use crate::agent::Agent;
 use axum::Json;
 use axum::extract::State;
@@ -14,7 +15,7 @@ use axum::http::StatusCode;
 use axum::routing;
 use bruit::kv::{Stage, Status};
 use bruit_api::kv::{self as api, Merged, ReplicaStatus};
-use bruit_http::{JsonResult, Problem, Routes};
+use bruit_http::{JsonResult, Problem, ProblemCode, Routes};
 use bruit_observer::Names;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -67,7 +68,7 @@ async fn status(State(agent): State<Arc<Agent>>) -> JsonResult<ReplicaStatus> {
         failing: status.failing,
         members: named(&status.with),
         apart: named(&status.apart),
-        accepted: agent.is_replica_accepted.load(Ordering::Relaxed),
+        accepted: agent.state::<Replica>().is_accepted.load(Ordering::Relaxed),
     }))
 }
 
@@ -76,13 +77,13 @@ async fn merge(State(agent): State<Arc<Agent>>) -> JsonResult<Merged> {
     let Status { apart, stage, with, .. } = agent.node.kv().status().await?;
     if apart.is_empty() && stage == Stage::Whole {
         let why = "no member has an independently created database to merge with: join the other cluster first";
-        return Err(Problem::new(StatusCode::CONFLICT, "nothing-to-merge", why));
+        return Err(Problem::new(StatusCode::CONFLICT, ProblemCode::NothingToMerge, why));
     }
     if !with.is_empty() && agent.node.kv().sync_status().await?.awaiting == Some(bruit::kv::Awaiting::Room) {
         let why = "a complete replica is reachable, but its data does not fit on this agent: raise kv.max or the memory limit";
-        return Err(Problem::new(StatusCode::CONFLICT, "nothing-to-merge", why));
+        return Err(Problem::new(StatusCode::CONFLICT, ProblemCode::NothingToMerge, why));
     }
-    agent.is_replica_accepted.fetch_or(stage != Stage::Whole, Ordering::Relaxed);
+    agent.state::<Replica>().is_accepted.fetch_or(stage != Stage::Whole, Ordering::Relaxed);
     agent.node.kv().merge().await?;
     let names = Names::of(&agent.node).await?;
     let with: Vec<String> = apart.iter().filter(|_| stage == Stage::Whole).map(|peer| names.name(*peer)).collect();

@@ -1,27 +1,24 @@
 //! Whether the agent is part of its cluster: the health checks, the log and the metric of the node's lifecycle.
 
-mod gate;
-mod report;
-
 use super::Feature;
+use super::ring::RingSettings;
 use crate::LOG;
 use crate::agent::Agent;
+use crate::contact::Report;
 use crate::health::Health;
 use crate::metrics::Exposition;
 use crate::settings::Shape::Number;
 use crate::settings::value::number;
-use crate::settings::{Fault, Setting, Settings, Values, location};
+use crate::settings::{Fault, Setting, Settings, Values, fault};
 use bruit::lifecycle::{Phase, Wait};
 use bruit::stacks::lifecycle::Unready;
 use bruit::{Membership, Stopped};
-use report::Report;
+use bruit_api::health::HealthCheck;
 use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
 use tracing::{info, warn};
-
-pub(crate) use gate::gate;
 
 /// A wait that ends sooner than this is part of an ordinary start or failure, and is not logged.
 const QUIET_TIME: Duration = Duration::from_secs(5);
@@ -50,11 +47,8 @@ const SETTINGS: &[Setting] = &[
 
 fn errors(settings: &Settings, values: &Values) -> Vec<Fault> {
     let is_refused = settings.bootstrap_expect > 1 && settings.membership == Membership::Partial;
-    Vec::from_iter(is_refused.then(|| Fault {
-        message: "`bootstrap_expect` requires full membership".into(),
-        at: location(values, "bootstrap_expect"),
-        help: Some("remove it, or set `membership` to `full`".into()),
-    }))
+    let message = "`bootstrap_expect` requires full membership";
+    Vec::from_iter(is_refused.then(|| fault(values, "bootstrap_expect", message, "remove it, or set `membership` to `full`")))
 }
 
 async fn check(health: &mut Health, agent: &Agent) -> Result<(), Stopped> {
@@ -71,13 +65,13 @@ async fn check(health: &mut Health, agent: &Agent) -> Result<(), Stopped> {
         report.unready.contains(&reason).then(|| format!("{subject}: {cause}"))
     };
     if agent.loaded().settings.membership != Membership::Partial {
-        health.require("catalog", waits_for(Unready::Catalog, "the agent has no list of services"));
+        health.require(HealthCheck::Catalog, waits_for(Unready::Catalog, "the agent has no list of services"));
     }
-    if agent.loaded().settings.ring.status.is_some() {
-        health.require("ring", waits_for(Unready::Ring, "the ring may lack members"));
+    if agent.loaded().settings.get::<RingSettings>().status.is_some() {
+        health.require(HealthCheck::Ring, waits_for(Unready::Ring, "the ring may lack members"));
     }
-    health.require("joined", problem.clone().filter(|_| is_searching));
-    health.report("connected", problem.filter(|_| !is_searching));
+    health.require(HealthCheck::Joined, problem.clone().filter(|_| is_searching));
+    health.report(HealthCheck::Connected, problem.filter(|_| !is_searching));
     health.phase = report.status.phase;
     health.ready &= report.unready.is_empty();
     Ok(())

@@ -1,11 +1,13 @@
 //! The data directory.
 
 use super::Feature;
+use super::encryption::AgentKeys;
 use crate::LOG;
 use crate::agent::Agent;
 use crate::health::Health;
 use crate::metrics::Exposition;
 use bruit::Stopped;
+use bruit_api::health::HealthCheck;
 use bruit_http::Problem;
 use std::sync::Arc;
 use tracing::{info, warn};
@@ -27,8 +29,8 @@ fn spawn(agent: &Arc<Agent>) {
 }
 
 async fn check(health: &mut Health, agent: &Agent) -> Result<(), Stopped> {
-    let failure = agent.node.handle().storage().failing.or_else(|| agent.keys.write_error());
-    health.report("stored", failure.as_ref().map(|why| format!("the data directory cannot be written: {why}")));
+    let failure = agent.node.handle().storage().failing.or_else(|| agent.state::<AgentKeys>().write_error());
+    health.report(HealthCheck::Stored, failure.as_ref().map(|why| format!("the data directory cannot be written: {why}")));
     health.disk = failure;
     Ok(())
 }

@@ -1,12 +1,12 @@
 //! Routes that change the tags.
 
-use super::changes::TagError;
+use super::changes::{AgentTags, TagError};
 use crate::agent::Agent;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::{Json, routing};
 use bruit_api::tags::{TagPatch, Tags};
-use bruit_http::{Body, JsonResult, Problem, Routes, body_json};
+use bruit_http::{Body, JsonResult, Problem, ProblemCode, Routes, body_json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -17,13 +17,13 @@ pub(super) fn routes() -> Routes<Arc<Agent>> {
 /// Replaces all tags.
 async fn set_tags(State(agent): State<Arc<Agent>>, body: Body) -> JsonResult<Tags> {
     let Tags(tags) = body_json(&body)?;
-    tags_answer(agent.tags.replace(tags).await)
+    tags_answer(agent.state::<AgentTags>().replace(tags).await)
 }
 
 /// Applies a JSON merge patch (RFC 7396) to the tags: a string sets a tag, null removes it, and other tags are unchanged.
 async fn merge_tags(State(agent): State<Arc<Agent>>, body: Body) -> JsonResult<Tags> {
     let patch: TagPatch = body_json(&body)?;
-    tags_answer(agent.tags.patch(patch).await)
+    tags_answer(agent.state::<AgentTags>().patch(patch).await)
 }
 
 fn tags_answer(outcome: Result<BTreeMap<String, String>, TagError>) -> JsonResult<Tags> {
@@ -35,7 +35,7 @@ fn tags_answer(outcome: Result<BTreeMap<String, String>, TagError>) -> JsonResul
                 "the tags are changed, but a restart would undo that, because the data directory cannot be written ({error}): \
                  repair the disk and repeat the command"
             );
-            Err(Problem::new(StatusCode::INSUFFICIENT_STORAGE, "disk-failing", detail))
+            Err(Problem::new(StatusCode::INSUFFICIENT_STORAGE, ProblemCode::DiskFailing, detail))
         }
     }
 }
