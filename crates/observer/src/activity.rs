@@ -12,7 +12,7 @@ use serde_json::Number;
 use std::time::SystemTime;
 use tracing::{debug, info, warn};
 
-const LOG: &str = "bruit::picture::news";
+const LOG: &str = "bruit::cluster";
 
 /// Creates an event that happens now, with its time in whole milliseconds.
 pub(crate) fn now(kind: Kind) -> Activity {
@@ -120,20 +120,27 @@ pub(crate) fn log(entry: &Activity) {
     let (kind, address, why) = (&entry.kind, entry.address.as_deref(), entry.why.as_deref());
     match kind {
         Kind::Suspect => info!(target: LOG, member, by = entry.by.as_deref(), "suspect"),
-        Kind::Dead | Kind::Isolated | Kind::NameTaken | Kind::Lagged => warn!(target: LOG, member, "{kind}"),
+        Kind::Dead => warn!(target: LOG, member, "dead"),
+        Kind::Isolated => warn!(target: LOG, "isolated: this agent has lost contact with all other members"),
+        Kind::NameTaken => warn!(target: LOG, member, "name-taken: another running node has this agent's name"),
+        Kind::Lagged => warn!(target: LOG, count = entry.missed, "lagged: the log has skipped cluster activity"),
         Kind::State | Kind::StateRemoved => {
             debug!(target: LOG, node = entry.node.as_deref(), key = entry.key.as_deref(), "{kind}")
         }
         Kind::Missed => {
             warn!(target: LOG, count = entry.missed, "events were missed: peers no longer had them when this node caught up")
         }
-        Kind::Infection => debug!(target: LOG, id = entry.id.as_deref(), "removed"),
+        Kind::Infection => debug!(target: LOG, id = entry.id.as_deref(), "stopped gossiping an event"),
         Kind::Event if entry.replayed.is_some() => {}
         Kind::Event => debug!(target: LOG, name = member, from = entry.from.as_deref(), "event"),
         Kind::RingAlone => warn!(target: LOG, "this agent is the only ring member and serves all keys"),
+        Kind::RingHealthy => info!(target: LOG, "the ring agrees with the other members"),
         Kind::RingDiffers => warn!(target: LOG, member, why, "a member's ring differs from the local ring"),
         Kind::Mismatch => warn!(target: LOG, address, why, "cannot communicate with a node"),
-        Kind::JoinFailed => warn!(target: LOG, address, seed = entry.seed.as_deref(), why, "join failed"),
+        Kind::JoinFailed => {
+            let why = why.map(|why| if why == "late" { "timed out" } else { why });
+            warn!(target: LOG, address, seed = entry.seed.as_deref(), why, "join failed")
+        }
         _ => info!(target: LOG, member, "{kind}"),
     }
 }

@@ -67,7 +67,7 @@ impl System {
     /// Makes an agent log the events that it delivers, as Serf does by default.
     pub(super) async fn log_events(&self, workspace: &Workspace, name: &str) -> Result<()> {
         if let System::Bruit = self {
-            let filter = json!({ "filter": "info,bruit::picture::news=debug" }).to_string();
+            let filter = json!({ "filter": "info,bruit::cluster=debug" }).to_string();
             ApiClient::connect(&workspace.socket(name)).await?.send("PUT", "/v1/log", filter.into()).await?;
         }
         Ok(())
@@ -95,7 +95,7 @@ fn parse_bruit(line: &str) -> Option<Logged<'_>> {
     if line.contains(": agent started ") {
         return Some(Logged::Started);
     }
-    let (kind, fields) = line.split_once("bruit::picture::news: ")?.1.split_once(' ')?;
+    let (kind, fields) = line.split_once("bruit::cluster: ")?.1.split_once(' ')?;
     let member = fields.split('"').nth(1)?;
     match kind {
         "up" => Some(Logged::Up(member)),

@@ -50,7 +50,7 @@ async fn run_query(node: Node, name: String, latest: Sender<Latest>) {
         match node.aggregate().watch(query.clone()).await {
             Ok(watch) => break watch,
             Err(CallError::Stopped(_)) => return,
-            Err(error) => warn!(target: "bruit::agent::kept", name, %error, "cannot start the standing query; will retry"),
+            Err(error) => warn!(target: "bruit::agent::aggregate", name, %error, "cannot start the standing query; will retry"),
         }
         tokio::select! {
             () = latest.closed() => return,
