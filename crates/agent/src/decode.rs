@@ -75,7 +75,7 @@ pub(crate) fn run(options: &DecodeOptions, format: Format) -> Result<ExitCode> {
             }
             // A capture may contain other traffic.
             (Err(_), Position::Packet(_)) => *skips.entry(Skipped::Foreign).or_default() += 1,
-            (Err(error), at) => errors.push((at, error.to_string())),
+            (Err(error), at) => errors.push((at, bruit::describe_reason(error.0).into())),
         }
     }
     for (reason, count) in &skips {
@@ -137,9 +137,9 @@ fn line(found: &Datagram, decoded: &Decoded) -> String {
         parts.push("not verified, the receiver is not known".into());
     }
     let messages = match &decoded.notes {
-        Some(notes) if notes.is_empty() => "nothing".into(),
+        Some(notes) if notes.is_empty() => "no messages".into(),
         Some(notes) => notes.iter().map(|note| note.text.as_str()).collect::<Vec<_>>().join("; "),
-        None => "sealed".into(),
+        None => "not decrypted".into(),
     };
     let error = decoded.unreadable.as_ref().map(|error| format!("; {error}")).unwrap_or_default();
     crate::text::sanitize(&format!("{}: {messages}{error}", parts.join("  ")))

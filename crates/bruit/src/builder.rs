@@ -10,8 +10,11 @@ use crate::node::seeds::keep_joining;
 use crate::node::settings::Builder;
 use crate::runtime::address;
 use crate::runtime::driver::{Bound, Local};
+use crate::runtime::task::Hooks;
 use crate::types::error::StartError;
+use bruit_proto::PeerId;
 use bruit_stacks::events::MaxRate;
+use bruit_stacks::swim::Status;
 use bruit_stacks::{CoreConfig, Full, Membership, history, lifecycle};
 use bruit_store::Options;
 use starting::{Contents, Starting};
@@ -98,7 +101,9 @@ impl Builder {
                 let full = if marks_events { full.with_event_marks() } else { full };
                 features.install(full, local, &mut extensions)
             };
-            let handle = bound.run(loaded, make, (from_stack_event, map_mismatch, rewrite_log), report_missed())?;
+            let inspect = report_missed();
+            let hooks = Hooks { map_event: from_stack_event, map_mismatch, inspect, on_damage: rewrite_log, has_left };
+            let handle = bound.run(loaded, make, hooks)?;
             let node = Node::new(handle, status, extensions);
             features.start(&node);
             if detects_address {
@@ -124,6 +129,11 @@ fn follow_address(node: &Node, seeds: &[String]) {
 /// Persists the database again from memory, after damaged records were dropped from its log.
 fn rewrite_log(full: &mut Full, cx: &mut bruit_proto::Context<'_, Full>) {
     full.in_kv(cx, |kv, cx| kv.rewrite_log(cx));
+}
+
+fn has_left(full: &Full, peer: Option<PeerId>) -> bool {
+    let member = peer.and_then(|peer| full.swim().last_known(peer));
+    full.swim().is_leaving() || member.is_some_and(|member| member.status == Status::Left)
 }
 
 /// Creates the stack to which features are added: membership, events and the history.

@@ -81,7 +81,7 @@
 //! # Logging and runtime
 //!
 //! Failed exchanges with peers are logged through [`tracing`] under the target `bruit::driver`, at most once in 30 seconds for
-//! each peer and reason. At the `trace` level every packet is logged.
+//! each peer and reason. Those that a join or a leave explains have the level `debug`. At `trace`, every packet is logged.
 //!
 //! A node is one task, woken by packets, commands, connections and timers. Each TCP connection has its own task, and each log in
 //! the data directory has a writer thread.
@@ -173,6 +173,7 @@ pub use runtime::subscribers::{EVENT_QUEUE_CAPACITY, Events, Lagged, Notificatio
 pub use runtime::traffic::Traffic;
 pub use types::error::{CallError, JoinError, KeyFileError, StartError, Stopped};
 pub use types::event::Event;
+pub use types::reason::describe_reason;
 
 // Former names.
 #[doc(no_inline)]

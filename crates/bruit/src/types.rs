@@ -3,5 +3,6 @@
 pub mod capture;
 pub(crate) mod error;
 pub(crate) mod event;
+pub(crate) mod reason;
 #[cfg(feature = "kv")]
 pub(crate) mod write;

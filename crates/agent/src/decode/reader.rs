@@ -3,6 +3,7 @@
 use super::Datagram;
 use crate::cli::DecodeOptions;
 use bruit::capture::{Captured, Note, Unsealed, messages, notes, unseal, verifies};
+use bruit::describe_reason;
 use bruit::proto::{Malformed, PeerId, Protocol};
 use bruit::stacks::beside;
 use bruit::stacks::swim::{Message as Swim, Update};
@@ -54,13 +55,13 @@ impl fmt::Display for Sealed {
         let Sealed { hello, group, key, key_id, session, counter } = self;
         let hello = match (hello, group) {
             (true, _) => " hello",
-            (false, true) => " to a group",
+            (false, true) => " multicast",
             (false, false) => "",
         };
         match key_id {
-            Some(id) => write!(f, "sealed{hello} by key {id}, session {session:016x}, counter {counter}"),
+            Some(id) => write!(f, "encrypted{hello} with key {id}, session {session:016x}, counter {counter}"),
             None => {
-                write!(f, "sealed{hello} by a key whose id ends in the bits {key:05b}, session {session:016x}, counter {counter}")
+                write!(f, "encrypted{hello} with a key id ending in bits {key:05b}, session {session:016x}, counter {counter}")
             }
         }
     }
@@ -119,20 +120,20 @@ impl<'a> Reader<'a> {
                     return decoded;
                 }
                 Ok(None) => {}
-                Err(error) => return undecrypted(Some(error.0)),
+                Err(error) => return undecrypted(Some(describe_reason(error.0))),
             }
         }
-        undecrypted(Some("for a session that is not known, or of another label: see --session and --label"))
+        undecrypted(Some("addressed to an unknown session, or with another cluster label: see --session and --label"))
     }
 
     /// Decodes a plaintext body, after recording any node names that it contains.
     fn decode_body(&mut self, sender: PeerId, body: &[u8]) -> Decoded {
         self.record_names(sender, body);
         let (notes, error) = notes::<Message>(body, &|id| self.name(id));
-        let left =
-            |(at, error): (usize, Malformed)| format!("{} bytes from byte {at} on cannot be read: {error}", body.len() - at);
         let sender = (sender != PeerId::NONE).then(|| self.name(sender));
-        Decoded { sender, verified: None, sealed: None, notes: Some(notes), unreadable: error.map(left) }
+        let unreadable =
+            error.map(|(at, why)| format!("cannot decode {} bytes at offset {at}: {}", body.len() - at, describe_reason(why.0)));
+        Decoded { sender, verified: None, sealed: None, notes: Some(notes), unreadable }
     }
 
     fn name(&self, id: PeerId) -> String {

@@ -172,7 +172,7 @@ fn invalid_lines_are_reported_and_the_rest_is_printed() {
     let stderr = text(&out.stderr);
     let lines: Vec<&str> = stderr.lines().collect();
     assert!(lines.len() == 2 && lines[0].contains("-, line 2: column 3: 'z' is not a hexadecimal digit"), "{stderr}");
-    assert!(lines[1].contains("line 5: sealed packet too short"), "{stderr}");
+    assert!(lines[1].contains("line 5: encrypted packet too short"), "{stderr}");
     assert_eq!(decode(&["/nowhere/there-is-none"], b"").status.code(), Some(78));
 }
 

@@ -32,6 +32,7 @@ mod kv_import;
 mod kv_sync;
 mod lab_memory;
 mod lifecycle;
+mod logs;
 mod machine;
 mod metrics;
 mod metrics_listener;

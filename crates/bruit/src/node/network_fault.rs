@@ -100,7 +100,7 @@ impl Node {
     }
 
     /// Returns the sender of the latest input that this node rejected in the last minute, and the reason. A peer with a different
-    /// key or label shows up here.
+    /// key or label shows up here. [`describe_reason`](crate::describe_reason) explains the reason.
     ///
     /// # Errors
     /// Returns [`Stopped`] if the node has stopped.

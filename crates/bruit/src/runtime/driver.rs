@@ -7,7 +7,7 @@ use crate::runtime::faults::InjectedFaults;
 use crate::runtime::handle::Handle;
 use crate::runtime::sockets::Sockets;
 use crate::runtime::subscribers::{EVENT_QUEUE_CAPACITY, Lagged, Notification, Subscribers};
-use crate::runtime::task::{Inspect, OnDamage, Task};
+use crate::runtime::task::{Hooks, Resources, Task};
 use crate::runtime::traffic::Meter;
 use crate::runtime::write_ahead::{self, WriteAhead};
 use crate::types::error::StartError;
@@ -245,7 +245,9 @@ impl Driver {
     ) -> Result<Handle<P, E>, StartError> {
         let bound = self.open().await?;
         let loaded = bound.load(bound.loader()).await?;
-        bound.run(loaded, |local| make(local), (map_event, |_, _| None, |_, _| {}), Box::new(|_| None))
+        let inspect = Box::new(|_: &P| None);
+        let hooks = Hooks { map_event, map_mismatch: |_, _| None, inspect, on_damage: |_, _| {}, has_left: |_, _| false };
+        bound.run(loaded, |local| make(local), hooks)
     }
 
     /// Locks the data directory and binds the sockets.
@@ -346,8 +348,7 @@ impl Bound {
         self,
         (opened, found): Loaded,
         make: impl FnOnce(&mut Local) -> P,
-        (map_event, map_mismatch, on_damage): (MapEvent<P, E>, MapMismatch<E>, OnDamage<P>),
-        inspect: Inspect<P, E>,
+        hooks: Hooks<P, E>,
     ) -> Result<Handle<P, E>, StartError> {
         let Bound { driver, dir, sockets, mut local, settings } = self;
         local.restored = found.restored;
@@ -368,9 +369,8 @@ impl Bound {
             WriteAhead::start(dir.as_deref().map(Directory::path).zip(disk.write_ahead_reporter()), driver.event_capacity)
                 .map_err(|source| driver.data_error(source))?;
         let storage = disk.watch();
-        let publishing = (map_event, map_mismatch, Arc::clone(&subscribers));
-        let task =
-            Task::new(sockets, node, control, (faults, disk, on_damage), publishing, (write_ahead, inspect), Arc::clone(&meter));
+        let resources = Resources { faults, disk, write_ahead, subscribers: Arc::clone(&subscribers), meter: Arc::clone(&meter) };
+        let task = Task::new(sockets, node, control, hooks, resources);
         let (identity, disk) = ((task.epoch, at, record, driver.label), (ended, found.damage, storage));
         Ok(Handle::new(commands, subscribers, meter, identity, disk, tokio::spawn(task.run()).abort_handle()))
     }

@@ -7,13 +7,14 @@
 use crate::runtime::connection::{Connection, ConnectionContext, ConnectionEvent, EVENT_CAPACITY};
 use crate::runtime::disk::{Disk, Outcome};
 use crate::runtime::driver::{MapEvent, MapMismatch, Stack, SubscriberEvent};
+use crate::runtime::failures::{self, Circumstances};
 use crate::runtime::faults::{Direction, InjectedFaults, Partition};
 use crate::runtime::sockets::Sockets;
 use crate::runtime::subscribers::Subscribers;
 use crate::runtime::traffic::Meter;
 use crate::runtime::write_ahead::WriteAhead;
 use bruit_node::{Node, Now, Output};
-use bruit_proto::{CloseReason, StreamId, Time, Wall};
+use bruit_proto::{CloseReason, PeerId, StreamId, Time, Wall};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::future::{Future, poll_fn};
@@ -26,7 +27,7 @@ use std::time::{Duration, SystemTime};
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, Sleep, sleep_until};
-use tracing::{info, trace};
+use tracing::trace;
 
 /// The target of the driver's log lines.
 pub(crate) const LOG_TARGET: &str = "bruit::driver";
@@ -47,11 +48,19 @@ thread_local! {
 /// A closure that runs in the node's task.
 pub(crate) type Command<P> = Box<dyn FnOnce(&mut Node<P>, Now) + Send>;
 
-/// Informs a protocol that damaged records were dropped from its log and a marker row was added.
-pub(crate) type OnDamage<P> = fn(&mut P, &mut bruit_proto::Context<'_, P>);
-
 /// Inspects the protocol after each turn, for a notification that its own event type has no variant for.
 pub(crate) type Inspect<P, E> = Box<dyn FnMut(&P) -> Option<E> + Send>;
+
+/// The parts of the task that depend on the protocol.
+pub(crate) struct Hooks<P: Stack, E> {
+    pub(crate) map_event: MapEvent<P, E>,
+    pub(crate) map_mismatch: MapMismatch<E>,
+    pub(crate) inspect: Inspect<P, E>,
+    /// Informs the protocol that damaged records were dropped from its log and a marker row was added.
+    pub(crate) on_damage: fn(&mut P, &mut bruit_proto::Context<'_, P>),
+    /// Returns whether this node, or the given peer, has announced its leave.
+    pub(crate) has_left: fn(&P, Option<PeerId>) -> bool,
+}
 
 /// A request from a handle to the node's task.
 pub(crate) enum ControlMessage<P: Stack> {
@@ -80,6 +89,15 @@ enum Wake<P: Stack> {
     Deadline,
 }
 
+/// What the task uses besides its sockets.
+pub(crate) struct Resources<E: SubscriberEvent> {
+    pub(crate) faults: InjectedFaults,
+    pub(crate) disk: Disk,
+    pub(crate) write_ahead: WriteAhead<E>,
+    pub(crate) subscribers: Arc<Subscribers<E>>,
+    pub(crate) meter: Arc<Meter>,
+}
+
 pub(crate) struct Task<P: Stack, E: SubscriberEvent> {
     node: Node<P>,
     sockets: Sockets,
@@ -87,14 +105,11 @@ pub(crate) struct Task<P: Stack, E: SubscriberEvent> {
     streams: BTreeMap<StreamId, Connection>,
     reports: mpsc::Receiver<(StreamId, ConnectionEvent)>,
     commands: mpsc::Receiver<ControlMessage<P>>,
-    map_event: MapEvent<P, E>,
-    map_mismatch: MapMismatch<E>,
+    hooks: Hooks<P, E>,
     subscribers: Arc<Subscribers<E>>,
     faults: InjectedFaults,
     disk: Disk,
     write_ahead: WriteAhead<E>,
-    inspect: Inspect<P, E>,
-    on_damage: OnDamage<P>,
     /// The origin of the node's monotonic clock.
     pub(crate) epoch: Instant,
     /// The index of the input source to poll next.
@@ -109,11 +124,10 @@ impl<P: Stack, E: SubscriberEvent> Task<P, E> {
         sockets: Sockets,
         node: Node<P>,
         commands: mpsc::Receiver<ControlMessage<P>>,
-        (faults, disk, on_damage): (InjectedFaults, Disk, OnDamage<P>),
-        (map_event, map_mismatch, subscribers): (MapEvent<P, E>, MapMismatch<E>, Arc<Subscribers<E>>),
-        (write_ahead, inspect): (WriteAhead<E>, Inspect<P, E>),
-        meter: Arc<Meter>,
+        hooks: Hooks<P, E>,
+        resources: Resources<E>,
     ) -> Task<P, E> {
+        let Resources { faults, disk, write_ahead, subscribers, meter } = resources;
         let (report_sender, reports) = mpsc::channel(EVENT_CAPACITY);
         let connections = ConnectionContext { reports: report_sender, meter, local: sockets.local() };
         let epoch = Instant::now();
@@ -124,14 +138,11 @@ impl<P: Stack, E: SubscriberEvent> Task<P, E> {
             streams: BTreeMap::new(),
             reports,
             commands,
-            map_event,
-            map_mismatch,
+            hooks,
             subscribers,
             faults,
             disk,
             write_ahead,
-            inspect,
-            on_damage,
             epoch,
             next_source: 0,
             timer: Box::pin(sleep_until(epoch)),
@@ -174,7 +185,7 @@ impl<P: Stack, E: SubscriberEvent> Task<P, E> {
                 }
                 Wake::Damaged => {
                     let now = self.now();
-                    self.node.command(now, self.on_damage);
+                    self.node.command(now, self.hooks.on_damage);
                     false
                 }
                 Wake::Accepted(result) => self.accept(result),
@@ -362,13 +373,13 @@ impl<P: Stack, E: SubscriberEvent> Task<P, E> {
                 }
                 Output::WriteAhead(key) => self.write_ahead.write(&key),
                 Output::Event(event) => {
-                    if let Some(event) = (self.map_event)(self.node.protocol(), event) {
+                    if let Some(event) = (self.hooks.map_event)(self.node.protocol(), event) {
                         self.publish(event);
                     }
                 }
             }
         }
-        if let Some(event) = (self.inspect)(self.node.protocol()) {
+        if let Some(event) = (self.hooks.inspect)(self.node.protocol()) {
             self.publish(event);
         }
         self.publish_held();
@@ -389,17 +400,16 @@ impl<P: Stack, E: SubscriberEvent> Task<P, E> {
 
     fn log_failures(&mut self) {
         while let Some(failure) = self.node.next_failure() {
-            let peer = failure.peer.and_then(|peer| self.node.name(peer));
-            let (address, suppressed) =
-                (failure.address.map(tracing::field::display), Some(failure.suppressed).filter(|n| *n > 0));
-            info!(target: LOG_TARGET, peer, address, reason = failure.reason, suppressed, "{} failed", failure.exchange);
+            let peer_name = failure.peer.and_then(|peer| self.node.name(peer));
+            let has_left = (self.hooks.has_left)(self.node.protocol(), failure.peer);
+            failures::log(&failure, &Circumstances { peer_name, has_left, uptime: self.epoch.elapsed() });
         }
     }
 
     /// Publishes the configuration mismatches that the node has detected.
     fn publish_mismatches(&mut self) {
         while let Some((address, why)) = self.node.next_mismatch() {
-            if let Some(event) = (self.map_mismatch)(address, why) {
+            if let Some(event) = (self.hooks.map_mismatch)(address, why) {
                 self.subscribers.publish(&event);
             }
         }

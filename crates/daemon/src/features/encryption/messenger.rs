@@ -58,7 +58,9 @@ pub(super) async fn listen(keys: Arc<AgentKeys>, mut inbox: Inbox) {
                 });
             }
             (Ok(Message::Request(..)), Err(_)) => debug!(target: LOG, ?from, "dropped a key rotation request: too many at once"),
-            (Err(why), _) => debug!(target: LOG, ?from, reason = why.0, "dropped an invalid key rotation message"),
+            (Err(why), _) => {
+                debug!(target: LOG, ?from, reason = bruit::describe_reason(why.0), "dropped an invalid key rotation message")
+            }
         }
     }
 }

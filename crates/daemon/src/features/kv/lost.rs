@@ -88,7 +88,7 @@ pub(super) async fn save_continually(agent: Arc<Agent>) {
             match append(&path, &writes).await {
                 Ok(count) => {
                     agent.lost_file.set(State { count, error: None });
-                    warn!(target: LOG, writes = writes.len(), file = %path.display(), "saved what a merge has discarded");
+                    warn!(target: LOG, writes = writes.len(), file = %path.display(), "saved the writes that a merge discarded");
                     _ = agent.node.kv().forget_lost(&writes).await;
                 }
                 Err(error) => agent.lost_file.set(State { error: Some(error.to_string()), ..agent.lost_file.get() }),

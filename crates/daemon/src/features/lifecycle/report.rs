@@ -113,6 +113,7 @@ impl Report {
                 format!("the node at {address} has the same name as this one: give one of them another `node` name")
             }
             Some((address, reason)) => {
+                let reason = bruit::describe_reason(reason);
                 format!("input from {} is rejected ({reason}): check that all agents have the same keys and label", address.ip())
             }
             None => "check that other agents are running, and that UDP and TCP reach them".into(),

@@ -15,7 +15,7 @@ pub(crate) async fn log_role(node: Node, configured: RingStatus) -> Result<(), C
     let role = async || node.handle().inspect(|full| full.ring_control().map(|control| control.role().clone())).await;
     if let Some(role) = role().await?.filter(|role| role.wanted != configured) {
         info!(
-            target: LOG, standing = %role.wanted, setting = %configured,
+            target: LOG, status = %role.wanted, setting = %configured,
             "a stored ring command overrides the setting `ring`; `bruit ring ready` or `bruit ring drain` replaces it"
         );
     }

@@ -1,0 +1,32 @@
+//! The levels and the wording of the agent's log.
+
+use crate::http::get;
+use crate::machine::{Machine, assert_exit};
+use crate::wait;
+use bruit::proto::PeerId;
+use bruit::stacks::state::Message;
+use bruit_wire::{Envelope, Packer};
+use std::net::UdpSocket;
+
+/// Returns the log of an agent that has rejected endpoint state from a non-member, as happens during every join and leave.
+fn log_after_state_from_non_member(filter: &str) -> String {
+    let machine = Machine::new();
+    let (agent, address) = machine.start("a", &["--log", filter]);
+    let envelope = Envelope::plaintext("", PeerId::named("newcomer"));
+    let mut packer = Packer::new(&envelope, 1_200);
+    assert!(packer.push(&Message::Echo(1)));
+    let packet = packer.finish_plaintext(&envelope, PeerId::named("a"));
+    UdpSocket::bind("127.0.0.1:0").and_then(|socket| socket.send_to(&packet, address)).expect("the packet is sent");
+    let counter = "bruit_packets_dropped_total{reason=\"state of a stranger\"} 1";
+    wait::until("the packet is counted", || get(&machine, "/metrics").1.contains(counter));
+    assert_exit(&machine.bruit(&["leave"]), 0);
+    agent.wait().1
+}
+
+#[test]
+fn input_from_a_non_member_is_counted_and_logged_only_at_the_debug_level() {
+    let log = log_after_state_from_non_member("info");
+    assert!(!log.contains("failed"), "{log}");
+    let log = log_after_state_from_non_member("info,bruit::driver=debug");
+    assert!(log.contains("reason=\"endpoint state from a node that is not a member\""), "{log}");
+}

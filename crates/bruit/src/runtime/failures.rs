@@ -1,0 +1,70 @@
+//! Logs failed exchanges with peers. Those that every join, leave or restart causes are logged at the debug level.
+
+use crate::runtime::task::LOG_TARGET;
+use crate::types::reason::{describe_reason, is_from_non_member};
+use bruit_node::Failure;
+use std::time::Duration;
+use tracing::{debug, field, info};
+
+/// How long after its start a node may be joining.
+const STARTUP: Duration = Duration::from_secs(30);
+
+const NO_ANSWER: &str = "the peer did not answer in time";
+const REFUSED: &str = "the TCP connection was refused";
+const BROKEN: &str = "the connection broke";
+
+/// What the node knows when an exchange fails.
+pub(super) struct Circumstances<'a> {
+    pub(super) peer_name: Option<&'a str>,
+    /// Whether this node or the peer has announced its leave.
+    pub(super) has_left: bool,
+    pub(super) uptime: Duration,
+}
+
+pub(super) fn log(failure: &Failure, circumstances: &Circumstances<'_>) {
+    let peer = circumstances.peer_name;
+    let address = failure.address.map(field::display);
+    let reason = describe_reason(failure.reason);
+    let suppressed = Some(failure.suppressed).filter(|n| *n > 0);
+    if is_routine(failure.exchange, failure.reason, circumstances) {
+        debug!(target: LOG_TARGET, peer, address, reason, suppressed, "{} failed", failure.exchange);
+    } else {
+        info!(target: LOG_TARGET, peer, address, reason, suppressed, "{} failed", failure.exchange);
+    }
+}
+
+fn is_routine(exchange: &str, reason: &str, circumstances: &Circumstances<'_>) -> bool {
+    match (exchange, reason) {
+        // Members learn of a join or a leave at different times.
+        (Failure::RECEIVE, _) => is_from_non_member(reason),
+        // Requests also go to seeds and former members that may be stopped or starting. The requester reports the outcome.
+        ("request", NO_ANSWER | REFUSED | BROKEN) => true,
+        // A join supersedes a sync in progress, whose stream then times out.
+        ("membership sync", NO_ANSWER) if circumstances.uptime < STARTUP => true,
+        _ => circumstances.has_left,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_failures_that_a_join_or_a_leave_explains_are_routine() {
+        let running = Circumstances { peer_name: None, has_left: false, uptime: STARTUP };
+        let starting = Circumstances { uptime: Duration::ZERO, ..running };
+        let left = Circumstances { has_left: true, ..running };
+        for (exchange, reason, expected) in [
+            (Failure::RECEIVE, "digest of a stranger", [true, true, true]),
+            (Failure::RECEIVE, "sealed by a key that is not ours", [false, false, false]),
+            ("request", REFUSED, [true, true, true]),
+            ("request", "there is no route for a TCP connection", [false, false, true]),
+            ("membership sync", NO_ANSWER, [false, true, true]),
+            ("replication", BROKEN, [false, false, true]),
+            ("probe", "no answer", [false, false, true]),
+        ] {
+            let found = [&running, &starting, &left].map(|circumstances| is_routine(exchange, reason, circumstances));
+            assert_eq!(found, expected, "{exchange}: {reason}");
+        }
+    }
+}
