@@ -97,9 +97,14 @@ pub(crate) enum Format {
     Json,
 }
 
+/// Returns the definition of the command line, for parsing, completion and the manual pages.
+pub(crate) fn command() -> clap::Command {
+    help::hide_unused_options(Cli::command())
+}
+
 /// Parses the command line, or exits. Negative numbers are accepted as values, which is unambiguous because no flag is a digit.
 pub(crate) fn parse() -> Cli {
-    let matches = allow_negative_values(help::grouped(Cli::command())).try_get_matches().unwrap_or_else(|error| {
+    let matches = allow_negative_values(help::grouped(command())).try_get_matches().unwrap_or_else(|error| {
         if error.use_stderr() {
             let message = error.to_string();
             let redacted = bruit_daemon::settings::redact(&message);
@@ -151,7 +156,7 @@ pub(crate) enum Command {
     /// Run a command when members, services, keys or the ring change.
     ///
     /// The command gets a complete JSON snapshot on standard input: once at the start, and then whenever the snapshot has
-    /// changed. Runs never overlap, and a failed run is retried. While the agent is down or not synced, the command does not run.
+    /// changed. Runs never overlap, and a failed run is retried. If the agent is stopped or not synced, the command does not run.
     #[command(subcommand)]
     Watch(WatchCommand),
     /// Validate or show an agent's settings.
@@ -227,8 +232,10 @@ pub(crate) enum Client {
         /// Leave without handing data over. Writes that only this agent has may be lost.
         #[arg(long)]
         force: bool,
+        #[arg(hide = true, value_parser = refuse_member)]
+        member: Option<String>,
     },
-    /// Mark a failed member as left.
+    /// Mark a dead member as left.
     ///
     /// Exits 7 if the member still responds.
     ForceLeave {
@@ -282,7 +289,7 @@ pub(crate) enum Client {
     /// The ring assigns keys to agents by consistent hashing. Only agents started with `--ring` take part.
     #[command(subcommand)]
     Ring(RingCommand),
-    /// Register services and find their healthy instances.
+    /// Register services and find their passing instances.
     ///
     /// Each agent checks its own instances, and every agent has the catalog of the whole cluster.
     #[command(subcommand)]
@@ -344,6 +351,12 @@ pub(crate) enum Client {
     },
 }
 
+fn refuse_member(name: &str) -> Result<String, String> {
+    Err(format!(
+        "`leave` takes no name; `bruit leave --agent {name}` stops that agent, and `bruit force-leave {name}` removes a dead member"
+    ))
+}
+
 /// The subcommands of `bruit config`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Config {
@@ -369,13 +382,13 @@ mod tests {
 
     #[test]
     fn command_definition_is_valid() {
-        Cli::command().debug_assert();
+        command().debug_assert();
     }
 
     /// Asserts whether the arguments in `line` are accepted.
     fn check(line: &str, accepted: bool) {
         let words = std::iter::once("bruit").chain(line.split(' '));
-        let parsed = allow_negative_values(Cli::command()).try_get_matches_from(words).and_then(|m| Cli::from_arg_matches(&m));
+        let parsed = allow_negative_values(command()).try_get_matches_from(words).and_then(|m| Cli::from_arg_matches(&m));
         assert_eq!(parsed.is_ok(), accepted, "{line}: {parsed:?}");
     }
 

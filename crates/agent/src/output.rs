@@ -1,10 +1,9 @@
 //! Standard output, progress bars, and the generated completion scripts and manual pages.
 
-use crate::cli::{Cli, Format};
+use crate::cli::{self, Format};
 use crate::files::UnusableFile;
 use crate::text::sanitize_json;
 use anyhow::{Context, Result};
-use clap::CommandFactory;
 use clap::error::ErrorKind;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use serde::Serialize;
@@ -57,7 +56,7 @@ pub(crate) fn json(value: &impl Serialize) {
 
 /// Prints a usage error and exits with code 2.
 pub(crate) fn usage_error(message: &str) -> ! {
-    Cli::command().error(ErrorKind::ValueValidation, message).exit()
+    cli::command().error(ErrorKind::ValueValidation, message).exit()
 }
 
 /// Returns exit code 0 if `success`, and 1 otherwise.
@@ -113,21 +112,21 @@ fn document(field: &str, text: &[u8], format: Format) {
 /// Prints the completion script for a shell.
 pub(crate) fn completion(shell: clap_complete::Shell, format: Format) {
     let mut script = Vec::new();
-    clap_complete::generate(shell, &mut Cli::command(), "bruit", &mut script);
+    clap_complete::generate(shell, &mut cli::command(), "bruit", &mut script);
     document("script", &script, format);
 }
 
 /// Prints the manual page of `bruit`, or writes a page for each command into `folder`.
 pub(crate) fn manual(folder: Option<&Path>, format: Format) -> Result<ExitCode> {
     if let Some(folder) = folder {
-        let written = std::fs::create_dir_all(folder).and_then(|()| clap_mangen::generate_to(Cli::command(), folder));
+        let written = std::fs::create_dir_all(folder).and_then(|()| clap_mangen::generate_to(cli::command(), folder));
         written.context(UnusableFile::new("write to", folder))?;
         if format == Format::Json {
             json(&serde_json::json!({ "dir": folder.to_string_lossy() }));
         }
     } else {
         let mut page = Vec::new();
-        clap_mangen::Man::new(Cli::command()).render(&mut page)?;
+        clap_mangen::Man::new(cli::command()).render(&mut page)?;
         document("page", &page, format);
     }
     Ok(ExitCode::SUCCESS)

@@ -23,6 +23,9 @@ pub(super) const TLS_REQUIRED: &str = "tls-required";
 
 const REFUSED_NUMBER: &str = "refused-number";
 
+/// Replaces the library's message, whose remedy is a call.
+const NO_RING: &str = "the ring is not enabled on this agent; start it with `--ring ready`, or set `ring = \"ready\"`";
+
 /// The number of characters that [`abridge`] keeps at each end of a text.
 const ABRIDGE_KEEP_CHARS: usize = 200;
 
@@ -155,7 +158,7 @@ impl From<CallError> for Problem {
             CallError::Unowned(_) => (StatusCode::NOT_FOUND, "no-owner"),
             CallError::NotInRing(_) => (StatusCode::NOT_FOUND, "unknown-member"),
             CallError::Undelivered(_) => (StatusCode::GATEWAY_TIMEOUT, "timeout"),
-            CallError::NoRing => (StatusCode::CONFLICT, "no-ring"),
+            CallError::NoRing => return Problem::new(StatusCode::CONFLICT, "no-ring", NO_RING),
             CallError::NotSafe { .. } => (StatusCode::GATEWAY_TIMEOUT, NOT_SAFE),
             CallError::NotHandedOver { .. } => (StatusCode::GATEWAY_TIMEOUT, NOT_SAFE),
             CallError::TooManyEvents => (StatusCode::TOO_MANY_REQUESTS, "too-many-events"),

@@ -1,6 +1,6 @@
-//! The top-level help, which groups the commands by task. Clap can only print them as one list.
+//! Adjusts clap's help: groups the commands by task, and hides global options where they have no effect.
 
-use clap::Command;
+use clap::{Arg, Command};
 
 /// The heading and the commands of each group, in display order. The summaries come from the commands' own definitions.
 const GROUPS: &[(&str, &[&str])] = &[
@@ -16,11 +16,54 @@ const GROUPS: &[(&str, &[&str])] = &[
 /// The summary of `help`, which has no definition to read it from: clap adds that command only while it parses.
 const HELP_SUMMARY: &str = "Print the help of a command";
 
+const FIRST_STEPS: &str = if cfg!(feature = "lab") {
+    "To see a cluster at work, run `bruit demo`.\nTo start your own, run `bruit agent`, then `bruit members` in another terminal."
+} else {
+    "To start a cluster, run `bruit agent`, then `bruit members` in another terminal."
+};
+
+/// The commands that never connect to an agent.
+const LOCAL: &[&str] = &[
+    "agent",
+    "config validate",
+    "keys generate",
+    "tokens",
+    "decode",
+    "observe",
+    "demo",
+    "lab",
+    "bench",
+    "version",
+    "completion",
+    "man",
+];
+
+/// The commands that have only one output format.
+const UNFORMATTED: &[&str] = &["agent", "watch"];
+
+/// Hides the global options of `root` from the commands that ignore them. They are still accepted there.
+pub(super) fn hide_unused_options(root: Command) -> Command {
+    let options: Vec<Arg> = root.get_arguments().filter(|option| option.is_global_set()).cloned().collect();
+    root.mut_subcommands(|command| hide_below("", command, &options))
+}
+
+fn hide_below(parent: &str, mut command: Command, options: &[Arg]) -> Command {
+    let path = format!("{parent}{}", command.get_name());
+    for option in options {
+        let ignored_by = if option.get_id() == "output" { UNFORMATTED } else { LOCAL };
+        if ignored_by.contains(&path.as_str()) {
+            // A command's own definition replaces the inherited one, also for its subcommands.
+            command = command.arg(option.clone().hide(true));
+        }
+    }
+    command.mut_subcommands(|child| hide_below(&format!("{path} "), child, options))
+}
+
 /// Replaces the list of commands in the help of `root` with [`GROUPS`].
 pub(super) fn grouped(root: Command) -> Command {
     let (header, literal) = (root.get_styles().get_header(), root.get_styles().get_literal());
     let width = GROUPS.iter().flat_map(|(_, names)| *names).map(|name| name.len()).max().unwrap_or_default();
-    let mut template = String::from("{about-with-newline}\n{usage-heading} {usage}\n");
+    let mut template = format!("{{about-with-newline}}\n{FIRST_STEPS}\n\n{{usage-heading}} {{usage}}\n");
     for (heading, names) in GROUPS {
         template += &format!("\n{header}{heading}:{header:#}\n");
         for name in *names {

@@ -28,7 +28,7 @@ pub(crate) enum Keys {
     ///
     /// Installs a new key, uses it, and retires the old one, each step only after all members have stored the previous one in
     /// their data directories. If the command is interrupted, run it again on any member. It exits 5 and names the members that
-    /// are down, too old or unable to persist the key.
+    /// are dead, too old or unable to persist the key.
     ///
     /// This does not cure a leaked key, whose holder would receive the new one. SECURITY.md has the procedure for that.
     Rotate(RotateOptions),

@@ -42,7 +42,7 @@ pub(crate) enum RingCommand {
     ///
     /// The member stays in the cluster. With --within, the next owners have time to prepare. Exits 6 if it is not a ring member.
     Drain {
-        /// The member, which may be one that is down and whose slots are held. The default is the agent.
+        /// The member, which may be one that is dead and whose slots are held. The default is the agent.
         name: Option<String>,
         /// How long the member keeps its slots. A second `drain` releases them immediately.
         #[arg(long, value_name = "TIME", default_value = "0s", value_parser = humantime::parse_duration)]

@@ -17,14 +17,14 @@ Examples:
 pub(crate) enum ServiceCommand {
     /// Register a service on this agent, or replace its registration.
     ///
-    /// With a check, the instance is unhealthy until the first pass. The check must target an address of this node. The
+    /// With a check, the instance is failing until the first pass. The check must target an address of this node. The
     /// registration survives a restart if the agent has a data directory. Exits 7 if the agent's settings define the service.
     Add(Box<AddOptions>),
     /// Remove a service from this agent.
     ///
     /// Exits 6 if the agent has no such service, and 7 if its settings define it.
     Rm(ServiceName),
-    /// List the instances in the cluster, and why any is unhealthy.
+    /// List the instances in the cluster, and why any is failing.
     ///
     /// Exits 1 if the agent has not synced with the cluster, and 6 if the named service has no instances.
     Ls {
@@ -34,7 +34,7 @@ pub(crate) enum ServiceCommand {
     },
     /// Take this agent's instance out of service.
     ///
-    /// The instance stays registered and checked, but is unhealthy until `bruit service resume`.
+    /// The instance stays registered and checked, but is draining until `bruit service resume`.
     Drain(ServiceName),
     /// End the drain of this agent's instance.
     Resume(ServiceName),

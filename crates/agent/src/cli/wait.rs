@@ -65,12 +65,12 @@ pub(crate) struct WaitOptions {
     /// At least N members of the hash ring are ready.
     #[arg(long, help_heading = CONDITIONS, value_name = "N", value_parser = value_parser!(u64).range(1..=1_000_000))]
     pub(crate) ring_members: Option<u64>,
-    /// This service has a healthy instance, or as many as --instances. Can be repeated.
+    /// This service has a passing instance, or as many as --instances. Can be repeated.
     ///
     /// A stale list does not count.
     #[arg(long, help_heading = CONDITIONS, value_name = "NAME", value_parser = service_name)]
     pub(crate) service: Vec<String>,
-    /// The least number of healthy instances that each --service must have.
+    /// The least number of passing instances that each --service must have.
     #[arg(long, help_heading = CONDITIONS, value_name = "N", requires = "service", default_value_t = 1)]
     #[arg(value_parser = value_parser!(u64).range(1..=bruit::service::MAX_INSTANCES as u64))]
     pub(crate) instances: u64,

@@ -33,7 +33,7 @@ pub(crate) enum WatchCommand {
         #[command(flatten)]
         options: WatchOptions,
     },
-    /// Watch the healthy instances of a service.
+    /// Watch the passing instances of a service.
     ///
     /// The snapshot is an array of objects with node, address, port and tags, sorted by node.
     Service {

@@ -490,6 +490,25 @@ fn detectors_are_compared_on_the_same_crash() {
 }
 
 #[test]
+fn options_without_effect_are_accepted_but_not_listed() {
+    let lists_agent = |command: &[&str]| text(&bruit(&[command, &["--help"]].concat()).stdout).contains("--token-file");
+    for command in [&["agent"][..], &["demo"], &["lab", "serve"], &["bench"], &["decode"], &["keys", "generate"]] {
+        assert!(!lists_agent(command), "{command:?}");
+    }
+    assert!(lists_agent(&["keys", "ls"]) && lists_agent(&["config", "show"]));
+    for line in ["--agent a keys generate", "keys --ca-file x generate", "keys generate --agent a --token-file x"] {
+        assert!(bruit(&line.split(' ').collect::<Vec<_>>()).status.success(), "{line}");
+    }
+}
+
+#[test]
+fn leave_with_a_name_points_to_both_alternatives() {
+    let out = bruit(&["leave", "web-2"]);
+    let error = text(&out.stderr);
+    assert!(out.status.code() == Some(2) && error.contains("--agent web-2") && error.contains("force-leave web-2"), "{error}");
+}
+
+#[test]
 fn version_and_completion() {
     let version = format!("bruit {}\n", env!("CARGO_PKG_VERSION"));
     assert_eq!(text(&bruit(&["version"]).stdout), version);

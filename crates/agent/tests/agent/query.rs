@@ -252,7 +252,7 @@ fn members_that_are_down_are_named_and_no_match_is_an_error() {
     let mut a = Handler::register(&machine, "a");
     let query = ask(&machine, "deploy --node a --node c");
     a.answer(&json!({}));
-    assert_contains(&finish(query, 0).stdout, &["down, not asked: c\n", "1 of 1 succeeded; 1 down and not asked\n"]);
+    assert_contains(&finish(query, 0).stdout, &["dead, not asked: c\n", "1 of 1 succeeded; 1 dead and not asked\n"]);
     assert_contains(&finish(ask(&machine, "deploy --node c"), 6).stderr, &["c matches but is down"]);
     assert_contains(&finish(ask(&machine, "deploy --tag role=none"), 6).stderr, &["no live member matches"]);
 }

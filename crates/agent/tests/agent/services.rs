@@ -56,9 +56,9 @@ fn another_agent_sees_an_instance_fail_drain_and_go() {
     let (b, _) = machine.start("b", &["--join", &at]);
     let add = format!("service add Web --port 8080 --tag v=2 --check-http http://{}/ --interval 100ms --timeout 1m", server.at);
     assert!(run(&machine, &format!("{add} --agent b"), 0).contains("no data directory"));
-    assert_eq!(run(&machine, "wait --service WEB --agent a", 0), "1 healthy instance of web\n");
+    assert_eq!(run(&machine, "wait --service WEB --agent a", 0), "1 passing instance of web\n");
     let listed = run(&machine, "service ls web --agent a", 0);
-    assert_eq!(listed.split_whitespace().skip(6).collect::<Vec<_>>(), ["web", "b", "127.0.0.1:8080", "healthy", "v=2"]);
+    assert_eq!(listed.split_whitespace().skip(6).collect::<Vec<_>>(), ["web", "b", "127.0.0.1:8080", "passing", "v=2"]);
     assert_eq!(get(&machine, "/v1/services").1, r#"{"stale":false,"services":[{"name":"web","healthy":1,"instances":1}]}"#);
 
     server.respond_with("HTTP/1.1 503 Busy\r\n\r\n");
@@ -79,8 +79,8 @@ fn another_agent_sees_an_instance_fail_drain_and_go() {
     run(&machine, "service ls web --agent a", 6);
     wait_for(&machine, "db", "passing");
     drop(b);
-    wait_for(&machine, "db", "passing: the node is down");
-    assert!(run(&machine, "service ls --agent a", 0).contains("  down  "));
+    wait_for(&machine, "db", "passing: the node is dead");
+    assert!(run(&machine, "service ls --agent a", 0).contains("  dead  "));
 }
 
 #[test]

@@ -309,7 +309,7 @@ pub enum CallError {
     #[error(transparent)]
     Unowned(#[from] bruit_stacks::sharing::Unowned),
     /// The ring is not enabled on this node.
-    #[error("the ring is not enabled on this node; call `Builder::ring`, or start the agent with `--ring ready`")]
+    #[error("the ring is not enabled on this node; call `Builder::ring`")]
     NoRing,
     /// The ring has no member with this name.
     #[error("no member of the ring is called {0:?}")]

@@ -75,7 +75,7 @@ async fn removal_problem(node: &Node, error: CallError) -> Problem {
     let remedy = if alive.contains(&writer) {
         format!("remove it there first (`bruit state rm {key} --agent {name}`)")
     } else {
-        format!("{name} is down, and its values expire three days after it went down; until then, overwrite the key")
+        format!("{name} is dead or has left, and its values expire three days after that; until then, overwrite the key")
     };
     Problem::new(StatusCode::CONFLICT, "written-elsewhere", format!("{key}: {name} {why}; {remedy}"))
 }

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 const WAITING_NAMES: usize = 5;
 
 pub(crate) fn start(start: &QueryStart) -> String {
-    if start.down.is_empty() { String::new() } else { format!("down, not asked: {}\n", sanitize_all(&start.down).join(", ")) }
+    if start.down.is_empty() { String::new() } else { format!("dead, not asked: {}\n", sanitize_all(&start.down).join(", ")) }
 }
 
 /// Formats a member's outcome, followed by its output. The output is indented, so that it cannot pass for another outcome.
@@ -52,7 +52,7 @@ pub(crate) fn summary(start: &QueryStart, counts: &OutcomeCounts) -> String {
         text += &format!(", {count} {}", label(outcome));
     }
     if !start.down.is_empty() {
-        text += &format!("; {} down and not asked", start.down.len());
+        text += &format!("; {} dead and not asked", start.down.len());
     }
     text + "\n"
 }
@@ -131,10 +131,10 @@ mod tests {
     }
 
     #[test]
-    fn summary_counts_each_outcome_and_the_members_that_are_down() {
+    fn summary_counts_each_outcome_and_the_members_that_are_dead() {
         let start =
             QueryStart { nodes: ["a", "b", "c"].map(String::from).into(), down: vec!["d".into()], ..QueryStart::default() };
         let counts = OutcomeCounts { ok: 1, unsupported: 1, no_handler: 1, ..OutcomeCounts::default() };
-        assert_eq!(summary(&start, &counts), "1 of 3 succeeded, 1 no handler, 1 too old; 1 down and not asked\n");
+        assert_eq!(summary(&start, &counts), "1 of 3 succeeded, 1 no handler, 1 too old; 1 dead and not asked\n");
     }
 }

@@ -31,14 +31,12 @@ pub(super) fn text(command: &ServiceCommand, body: &Value) -> Result<(), Failure
 
 fn instances(list: &Instances) {
     let row = |instance: &Instance| {
-        let health = match &instance.status {
-            _ if instance.healthy => "healthy",
-            InstanceStatus::Passing => "down",
-            status => status.as_str(),
-        };
+        // The last status that a dead node published may be `passing`.
+        let status =
+            if instance.status == InstanceStatus::Passing && !instance.healthy { "dead" } else { instance.status.as_str() };
         let tags: Vec<String> = instance.tags.iter().map(|(key, value)| format!("{key}={value}")).collect();
         let reason = instance.reason.as_deref().unwrap_or_default();
-        [instance.service.as_str(), &instance.node, &instance.endpoint(), health, &tags.join(","), reason].map(sanitize)
+        [instance.service.as_str(), &instance.node, &instance.endpoint(), status, &tags.join(","), reason].map(sanitize)
     };
     table(["SERVICE", "NODE", "ADDRESS", "STATUS", "TAGS", "REASON"].map(str::to_owned), list.instances.iter().map(row));
     if list.stale {

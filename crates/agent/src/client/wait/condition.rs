@@ -42,7 +42,7 @@ pub(super) enum Condition<'a> {
     Replicas(u64),
     /// The minimum number of ready ring members.
     RingMembers(u64),
-    /// The minimum number of healthy instances of a service.
+    /// The minimum number of passing instances of a service.
     Service {
         name: &'a str,
         min: u64,
@@ -176,7 +176,7 @@ impl fmt::Display for Condition<'_> {
             Condition::State { key, node, expected } => write!(f, "{} to {expected}", state_key(key, node)),
             Condition::Replicas(min) => write!(f, "at least {}", kv::counted(min, "replica")),
             Condition::RingMembers(min) => write!(f, "at least {}", kv::counted(min, "ready ring member")),
-            Condition::Service { name, min } => write!(f, "at least {} of {name}", kv::counted(min, "healthy instance")),
+            Condition::Service { name, min } => write!(f, "at least {} of {name}", kv::counted(min, "passing instance")),
         }
     }
 }
@@ -228,15 +228,15 @@ async fn observe_health(agent: &Followed, passes: fn(&Health) -> bool, adjective
     Ok(Observation::unmet(health.problems.values().fold(state, |state, problem| state + "; " + problem)))
 }
 
-/// Counts the healthy instances. If there are too few, the observation includes the reason of an unhealthy one.
+/// Counts the passing instances. If there are too few, the observation includes the reason of another one.
 async fn observe_service(agent: &Followed, name: &str, min: u64) -> Result<Observation, Failure> {
     let Instances { stale, instances, .. } = get(agent, &service::path(name)).await?.decode()?;
     if stale {
         return Ok(Observation::unmet("the agent has lost all its peers, and its list is stale"));
     }
-    let Observation { met, state } = at_least(min, instances.iter().filter(|one| one.healthy).count() as u64, "healthy instance");
-    let unhealthy = instances.iter().find(|one| !met && !one.healthy);
-    let why = unhealthy.map(|one| format!("; on {}: {}", one.node, one.reason.as_deref().unwrap_or(one.status.as_str())));
+    let Observation { met, state } = at_least(min, instances.iter().filter(|one| one.healthy).count() as u64, "passing instance");
+    let failing = instances.iter().find(|one| !met && !one.healthy);
+    let why = failing.map(|one| format!("; on {}: {}", one.node, one.reason.as_deref().unwrap_or(one.status.as_str())));
     Ok(Observation { met, state: format!("{state} of {name}{}", why.unwrap_or_default()) })
 }
 

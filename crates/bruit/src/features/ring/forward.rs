@@ -279,7 +279,7 @@ impl Forward {
             }
         }
         if skipped.is_empty() {
-            skipped.push("all are down, and their slots are held".into());
+            skipped.push("all are dead, and their slots are held".into());
         }
         Err(ForwardError::Unreachable(skipped))
     }

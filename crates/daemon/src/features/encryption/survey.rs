@@ -108,11 +108,11 @@ async fn assess(agent: &Agent, replies: &mut BTreeMap<PeerId, Reply>) -> Result<
 
 /// Describes an obstacle and its remedy.
 pub(super) fn obstacle(node: &str, reason: Reason, reply: Option<&Reply>) -> Obstacle {
-    const DOWN: &str = "start it; if it runs but lacks the new key, put that first in its key file and reload it; if it will not \
+    const REMEDY: &str = "start it; if it runs but lacks the new key, put that first in its key file and reload it; if it will not \
                         return, remove it with `bruit force-leave --prune`";
     let detail = match reason {
-        Reason::Dead => format!("is down or locked out: {DOWN}"),
-        Reason::Suspect => format!("is suspected to be down or locked out: {DOWN}"),
+        Reason::Dead => format!("is dead or locked out: {REMEDY}"),
+        Reason::Suspect => format!("is suspected to be dead or locked out: {REMEDY}"),
         Reason::Left => "has left: start it, or if it will not return, remove it with `bruit force-leave --prune`".into(),
         Reason::Unsupported => "is too old, is a library node, or does not encrypt: upgrade it, or rotate by key files".into(),
         Reason::Permissive => "accepts plaintext: set `encrypt = \"require\"` on it".into(),

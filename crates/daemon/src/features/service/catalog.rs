@@ -63,7 +63,7 @@ fn describe(instance: &Instance) -> api::Instance {
         tags: instance.tags().iter().map(|(key, value)| (key.to_string(), value.to_string())).collect(),
         status: status(instance.status()),
         healthy: instance.is_healthy(),
-        reason: if instance.is_member_up() { instance.reason() } else { Some("the node is down") }.map(Into::into),
+        reason: if instance.is_member_up() { instance.reason() } else { Some("the node is dead") }.map(Into::into),
     }
 }
 
