@@ -9,10 +9,13 @@ use bruit_api::activity::{Activity, ActivityKind as Kind};
 use bruit_api::bytes;
 use bruit_api::events::InfectionState;
 use serde_json::Number;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 use tracing::{debug, info, warn};
 
 const LOG: &str = "bruit::cluster";
+
+/// Seeds that start together with the agent may refuse it for this long. After that, it warns of a cluster that it has not found.
+const COLD_START: Duration = Duration::from_secs(5);
 
 /// Creates an event that happens now, with its time in whole milliseconds.
 pub(crate) fn now(kind: Kind) -> Activity {
@@ -115,7 +118,7 @@ async fn join_failed(node: &Node, contact: PeerId, reason: CloseReason) -> Activ
 }
 
 /// Logs a journal entry at the level that suits its kind.
-pub(crate) fn log(entry: &Activity) {
+pub(crate) fn log(entry: &Activity, uptime: Duration) {
     let member = entry.member.as_ref().map(|member| member.name.as_str()).or(entry.name.as_deref());
     let (kind, address, why) = (&entry.kind, entry.address.as_deref(), entry.why.as_deref());
     match kind {
@@ -137,6 +140,7 @@ pub(crate) fn log(entry: &Activity) {
         Kind::RingHealthy => info!(target: LOG, "the ring agrees with the other members"),
         Kind::RingDiffers => warn!(target: LOG, member, why, "a member's ring differs from the local ring"),
         Kind::Mismatch => warn!(target: LOG, address, why, "cannot communicate with a node"),
+        Kind::JoinFailed if why == Some("refused") && uptime < COLD_START => debug!(target: LOG, address, why, "join failed"),
         Kind::JoinFailed => {
             let why = why.map(|why| if why == "late" { "timed out" } else { why });
             warn!(target: LOG, address, seed = entry.seed.as_deref(), why, "join failed")

@@ -68,6 +68,7 @@ impl JoinFailures {
 pub struct Journal {
     /// Identifies this process. Sequence numbers are only meaningful within one session.
     pub(crate) session: u64,
+    created: Instant,
     entries: Mutex<VecDeque<Arc<Entry>>>,
     max_entries: usize,
     /// A window of the last user events, which other entries do not displace.
@@ -85,6 +86,7 @@ impl Journal {
     pub(crate) fn new(session: u64, window: usize) -> Journal {
         Journal {
             session,
+            created: Instant::now(),
             entries: Mutex::default(),
             max_entries: ENTRIES_PER_EVENT * window,
             events: Mutex::default(),
@@ -149,7 +151,7 @@ impl Journal {
         if data.kind == ActivityKind::JoinFailed && !failures().should_report(data, Instant::now()) {
             return;
         }
-        activity::log(data);
+        activity::log(data, self.created.elapsed());
         if let Some(i) = TRANSITIONS.iter().position(|x| x.0 == data.kind) {
             self.transitions[i].fetch_add(1, Ordering::Relaxed);
         }

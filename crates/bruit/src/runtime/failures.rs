@@ -6,7 +6,7 @@ use bruit_node::Failure;
 use std::time::Duration;
 use tracing::{debug, field, info};
 
-/// How long after its start a node may be joining.
+/// How long after its start a node may be joining. Failures that persist are reported again after this time.
 const STARTUP: Duration = Duration::from_secs(30);
 
 const NO_ANSWER: &str = "the peer did not answer in time";
@@ -38,7 +38,10 @@ fn is_routine(exchange: &str, reason: &str, circumstances: &Circumstances<'_>) -
         // Members learn of a join or a leave at different times.
         (Failure::RECEIVE, _) => is_from_non_member(reason),
         // Requests also go to seeds and former members that may be stopped or starting. The requester reports the outcome.
+        ("request", _) if circumstances.peer_name.is_none() => true,
         ("request", NO_ANSWER | REFUSED | BROKEN) => true,
+        // The seeds may be starting too.
+        ("join", REFUSED) if circumstances.uptime < STARTUP => true,
         // A join supersedes a sync in progress, whose stream then times out.
         ("membership sync", NO_ANSWER) if circumstances.uptime < STARTUP => true,
         _ => circumstances.has_left,
@@ -51,7 +54,7 @@ mod tests {
 
     #[test]
     fn only_failures_that_a_join_or_a_leave_explains_are_routine() {
-        let running = Circumstances { peer_name: None, has_left: false, uptime: STARTUP };
+        let running = Circumstances { peer_name: Some("b"), has_left: false, uptime: STARTUP };
         let starting = Circumstances { uptime: Duration::ZERO, ..running };
         let left = Circumstances { has_left: true, ..running };
         for (exchange, reason, expected) in [
@@ -60,6 +63,7 @@ mod tests {
             ("request", REFUSED, [true, true, true]),
             ("request", "there is no route for a TCP connection", [false, false, true]),
             ("membership sync", NO_ANSWER, [false, true, true]),
+            ("join", REFUSED, [false, true, true]),
             ("replication", BROKEN, [false, false, true]),
             ("probe", "no answer", [false, false, true]),
         ] {
