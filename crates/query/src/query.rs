@@ -182,9 +182,9 @@ impl fmt::Display for InvalidQuery {
             InvalidQuery::Filter(error) => error.fmt(f),
             InvalidQuery::NoMatch { down } => match &down[..] {
                 [] => f.write_str("no live member matches the query"),
-                [name] => write!(f, "no live member matches the query: {name} matches but is down"),
+                [name] => write!(f, "no live member matches the query: {name} matches but is dead"),
                 [name, others @ ..] => {
-                    write!(f, "no live member matches the query: {name} and {} more match but are down", others.len())
+                    write!(f, "no live member matches the query: {name} and {} more match but are dead", others.len())
                 }
             },
             InvalidQuery::PartialMembership => f.write_str("queries need full membership, and this node has partial membership"),

@@ -73,7 +73,7 @@ impl Notation for Message {
 
     fn note(&self, _: &dyn Fn(PeerId) -> String) -> String {
         match self {
-            Message::Letter(DirectMessage { port, payload }) => format!("letter to port {port}, {} B", payload.len()),
+            Message::Letter(DirectMessage { port, payload }) => format!("direct message to port {port}, {} B", payload.len()),
             Message::Ack { taken } => if *taken { "taken" } else { "refused" }.into(),
         }
     }

@@ -253,7 +253,7 @@ fn members_that_are_down_are_named_and_no_match_is_an_error() {
     let query = ask(&machine, "deploy --node a --node c");
     a.answer(&json!({}));
     assert_contains(&finish(query, 0).stdout, &["dead, not asked: c\n", "1 of 1 succeeded; 1 dead and not asked\n"]);
-    assert_contains(&finish(ask(&machine, "deploy --node c"), 6).stderr, &["c matches but is down"]);
+    assert_contains(&finish(ask(&machine, "deploy --node c"), 6).stderr, &["c matches but is dead"]);
     assert_contains(&finish(ask(&machine, "deploy --tag role=none"), 6).stderr, &["no live member matches"]);
 }
 
