@@ -372,13 +372,13 @@ impl<P: Protocol<Message: Wire> + 'static> Cluster<P> {
     /// Returns the underlying simulator, for low-level control. The first call starts the nodes and their joins.
     pub fn world(&mut self) -> &mut World<P> {
         if let Some(mut make) = self.make.take() {
-            let make_node = move |birth: bruit_sim::ProcessStart<'_>| {
-                let record = Record::new(&name(birth.node), birth.seed, vec![birth.address], Tags::default());
+            let make_node = move |start: bruit_sim::ProcessStart<'_>| {
+                let record = Record::new(&name(start.node), start.seed, vec![start.address], Tags::default());
                 let record = Arc::new(record.expect("a short name and one address"));
-                let settings = Settings::new(record.id(), birth.seed);
+                let settings = Settings::new(record.id(), start.seed);
                 Node::new(
                     settings,
-                    make(&mut Local { record, seed: birth.seed, restored: birth.disk.restored() }),
+                    make(&mut Local { record, seed: start.seed, restored: start.disk.restored() }),
                     Box::new(NoPeers),
                 )
             };

@@ -102,7 +102,7 @@ impl<S: Spread> Events<S> {
 
     /// Fault injection for mutation tests: counts a copy as delivered as soon as it is sent. Does nothing otherwise.
     pub(crate) fn count_sent_as_covered(&mut self, id: EventId, recipients: &[PeerId]) {
-        if mutant("told counts as covered")
+        if mutant("sent copy counts as delivered")
             && let Some(tracker) = self.trackers.iter_mut().find(|tracker| tracker.id == id)
         {
             tracker.add(recipients.iter().copied());

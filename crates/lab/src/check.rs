@@ -90,8 +90,10 @@ pub(crate) fn with_mutant<T>(case: &Case, run: impl FnOnce() -> T) -> T {
     result
 }
 
+/// Also accepts a former name, which saved cases may contain.
 #[cfg(feature = "mutants")]
 fn enable_mutant(name: &str) {
+    let name = if name == "told counts as covered" { "sent copy counts as delivered" } else { name };
     let mutant = crate::mutants::ALL.iter().find(|m| m.name == name);
     bruit_proto::plant(mutant.map_or("", |m| m.name));
 }

@@ -16,20 +16,20 @@ pub use bruit_sim::{id, name};
 
 /// Creates a [`Full`] node called `name`, with its state restored from the disk of its host. Traffic is encrypted if
 /// `encryption` is given.
-pub fn full(birth: &ProcessStart<'_>, config: &CoreConfig, name: &str, encryption: Option<EncryptionConfig>) -> Node<Full> {
-    full_with(birth, config, name, encryption, |full| full)
+pub fn full(start: &ProcessStart<'_>, config: &CoreConfig, name: &str, encryption: Option<EncryptionConfig>) -> Node<Full> {
+    full_with(start, config, name, encryption, |full| full)
 }
 
 /// Creates a node like [`full`], and applies `add` to its stack to enable optional protocols.
 pub(crate) fn full_with(
-    birth: &ProcessStart<'_>,
+    start: &ProcessStart<'_>,
     config: &CoreConfig,
     name: &str,
     encryption: Option<EncryptionConfig>,
     add: impl FnOnce(Full) -> Full,
 ) -> Node<Full> {
-    let settings = Settings { encryption, group: birth.group, ..Settings::new(PeerId::named(name), birth.seed) };
-    Node::new(settings, add(stack(birth, config, name)), Box::new(NoPeers))
+    let settings = Settings { encryption, group: start.group, ..Settings::new(PeerId::named(name), start.seed) };
+    Node::new(settings, add(stack(start, config, name)), Box::new(NoPeers))
 }
 
 /// Enables aggregation with one gauge, given as name and value. `listener` receives the aggregation events.
@@ -51,10 +51,10 @@ pub(crate) fn with_replica(full: Full, disk: &Disk, watcher: Watcher) -> Full {
     full.with_kv(kv, watcher)
 }
 
-fn stack(birth: &ProcessStart<'_>, config: &CoreConfig, name: &str) -> Full {
-    let record = Record::new(name, birth.seed, vec![birth.address], Tags::default());
+fn stack(start: &ProcessStart<'_>, config: &CoreConfig, name: &str) -> Full {
+    let record = Record::new(name, start.seed, vec![start.address], Tags::default());
     let record = Arc::new(record.expect("the record is within the size limits"));
-    Full::full(birth.seed, config.clone(), history::Config::default(), record, &birth.disk.restored())
+    Full::full(start.seed, config.clone(), history::Config::default(), record, &start.disk.restored())
 }
 
 /// Returns the encryption settings of a simulated process: a fixed cluster key, and entropy derived from `seed`.
@@ -66,8 +66,8 @@ pub fn encryption_config(seed: u64, mode: Mode) -> EncryptionConfig {
 
 /// Creates a world of `n` hosts, none of them started. Traffic is encrypted if `mode` is given.
 pub fn cluster(n: u32, seed: u64, links: Links, config: CoreConfig, mode: Option<Mode>) -> World<Full> {
-    let make = move |birth: ProcessStart<'_>| {
-        full(&birth, &config, &name(birth.node), mode.map(|mode| encryption_config(birth.seed, mode)))
+    let make = move |start: ProcessStart<'_>| {
+        full(&start, &config, &name(start.node), mode.map(|mode| encryption_config(start.seed, mode)))
     };
     World::new(n, seed, links, make)
 }
@@ -80,29 +80,29 @@ pub(crate) fn cluster_with_membership(
     links: Links,
     config: CoreConfig,
 ) -> World<Full> {
-    let make = move |birth: ProcessStart<'_>| {
+    let make = move |start: ProcessStart<'_>| {
         let add = |full: Full| full.with_membership(membership, Arc::default());
-        full_with(&birth, &config, &name(birth.node), None, add)
+        full_with(&start, &config, &name(start.node), None, add)
     };
     World::new(n, seed, links, make)
 }
 
 /// Creates an unencrypted world of `n` hosts whose nodes run endpoint state with the settings `state`.
 pub fn with_state(n: u32, seed: u64, links: Links, config: CoreConfig, state: Arc<state::Config>) -> World<Full> {
-    let make = move |birth: ProcessStart<'_>| {
-        let name = name(birth.node);
-        let full = stack(&birth, &config, &name).with_state(state.clone(), &birth.disk.restored());
-        Node::new(Settings::new(PeerId::named(&name), birth.seed), full, Box::new(NoPeers))
+    let make = move |start: ProcessStart<'_>| {
+        let name = name(start.node);
+        let full = stack(&start, &config, &name).with_state(state.clone(), &start.disk.restored());
+        Node::new(Settings::new(PeerId::named(&name), start.seed), full, Box::new(NoPeers))
     };
     World::new(n, seed, links, make)
 }
 
 /// Creates a world of `n` hosts that run the protocols of a default agent: endpoint state, aggregates and the key-value store.
 pub fn agents(n: u32, seed: u64, links: Links) -> World<Full> {
-    let make = move |birth: ProcessStart<'_>| {
-        full_with(&birth, &CoreConfig::default(), &name(birth.node), Some(encryption_config(birth.seed, Mode::Require)), |full| {
-            let full = full.with_state(Arc::default(), &birth.disk.restored());
-            with_replica(with_gauge(full, ("load", 1.0), Box::new(drop)), birth.disk, Box::new(drop))
+    let make = move |start: ProcessStart<'_>| {
+        full_with(&start, &CoreConfig::default(), &name(start.node), Some(encryption_config(start.seed, Mode::Require)), |full| {
+            let full = full.with_state(Arc::default(), &start.disk.restored());
+            with_replica(with_gauge(full, ("load", 1.0), Box::new(drop)), start.disk, Box::new(drop))
         })
     };
     World::new(n, seed, links, make)

@@ -38,12 +38,12 @@ pub trait Part {
 /// `part!([F: Fast], InFast<F>, Backed<F>, F, Fast, 0, Said<F::Event>)`.
 #[macro_export]
 macro_rules! part {
-    ([$($bound:tt)*], $marker:ty, $whole:ty, $of:ty, $variant:ident, $lane:expr, $said:ty) => {
+    ([$($bound:tt)*], $marker:ty, $whole:ty, $of:ty, $variant:ident, $index:expr, $said:ty) => {
         impl<$($bound)*> $crate::Part for $marker {
             type Whole = $whole;
             type Of = $of;
             type Said = $said;
-            const LANE: u8 = $lane;
+            const LANE: u8 = $index;
             fn message(message: <$of as $crate::Protocol>::Message) -> <$whole as $crate::Protocol>::Message {
                 Message::$variant(message)
             }
@@ -58,8 +58,8 @@ macro_rules! part {
             }
         }
     };
-    ($marker:ty, $whole:ty, $of:ty, $variant:ident, $lane:literal) => {
-        $crate::part!([], $marker, $whole, $of, $variant, $lane, Said);
+    ($marker:ty, $whole:ty, $of:ty, $variant:ident, $index:literal) => {
+        $crate::part!([], $marker, $whole, $of, $variant, $index, Said);
     };
 }
 

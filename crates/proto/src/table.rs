@@ -50,8 +50,8 @@ macro_rules! compose {
         fills [$($first:ident),*] $(, on the $wire:ident)?;
         $(
             $(#[$doc:meta])*
-            $part:ident: $($of:ident)? $(<$free:ident = $open_of:ident>)? = $lend:ident,
-            [$($field:tt)+], [$($dice:tt)+], [$($peers:tt)+], [$($tag:pat)?], $lane:literal $(under [$($key:literal),+])? $(, $how:ident $(by $hook:ident)?)?;
+            $part:ident: $($of:ident)? $(<$free:ident = $open_of:ident>)? = $accessor:ident,
+            [$($field:tt)+], [$($rng:tt)+], [$($peers:tt)+], [$($tag:pat)?], $index:literal $(under [$($key:literal),+])? $(, $how:ident $(by $hook:ident)?)?;
         )+
     ) => {
         /// A message of one of the parts. On the wire, its tag identifies the part.
@@ -83,17 +83,17 @@ macro_rules! compose {
 
         $crate::compose! {
             @seats [$($bound)*] $whole, Said<$(<$given as $crate::Protocol>::Event),*>, $seats,
-            $($part: $($of)? $($open_of)? = $lane),+
+            $($part: $($of)? $($open_of)? = $index),+
         }
 
         $crate::compose!(@wire [$($wire)?] [$($open)*] $($part [$($tag)?])+);
 
         impl<$($bound)*> $whole {
             /// The storage key prefixes of the parts that do not use their index as the prefix.
-            const KEYS: &'static [(u8, &'static [u8])] = &[$($(($lane, &[$($key),+]),)?)+];
+            const KEYS: &'static [(u8, &'static [u8])] = &[$($(($index, &[$($key),+]),)?)+];
 
             $($crate::compose! {
-                @lend [$($how)?] $lend, $($of)? $($open_of)?, $seats::$part<Self>, [$($field)+], [$($dice)+], [$($peers)+]
+                @accessor [$($how)?] $accessor, $($of)? $($open_of)?, $seats::$part<Self>, [$($field)+], [$($rng)+], [$($peers)+]
             })+
         }
 
@@ -103,15 +103,15 @@ macro_rules! compose {
             type Event = $event;
 
             fn on_start(&mut self, cx: &mut $crate::Context<'_, Self>) {
-                $(_ = self.$lend(cx, |part, cx| part.on_start(cx));)+
+                $(_ = self.$accessor(cx, |part, cx| part.on_start(cx));)+
                 self.drain(cx);
             }
 
             fn on_message(&mut self, cx: &mut $crate::Context<'_, Self>, from: $crate::Origin, message: Self::Message) {
                 match message {
                     $(Message::$part(message) => {
-                        self.wiring.claim(from.path, $lane);
-                        $crate::compose!(@hear [$($how $(by $hook)?)?] self, cx, from, message, $lend);
+                        self.wiring.claim(from.path, $index);
+                        $crate::compose!(@dispatch [$($how $(by $hook)?)?] self, cx, from, message, $accessor);
                     })+
                 }
                 self.drain(cx);
@@ -119,19 +119,19 @@ macro_rules! compose {
 
             fn on_timer(&mut self, cx: &mut $crate::Context<'_, Self>, timer: Self::Timer) {
                 match timer {
-                    $(Timer::$part(timer) => _ = self.$lend(cx, |part, cx| part.on_timer(cx, timer)),)+
+                    $(Timer::$part(timer) => _ = self.$accessor(cx, |part, cx| part.on_timer(cx, timer)),)+
                 }
                 self.drain(cx);
             }
 
             fn on_peer(&mut self, cx: &mut $crate::Context<'_, Self>, peer: $crate::PeerId, change: $crate::Change) {
-                $(_ = self.$lend(cx, |part, cx| part.on_peer(cx, peer, change));)+
+                $(_ = self.$accessor(cx, |part, cx| part.on_peer(cx, peer, change));)+
                 self.drain(cx);
             }
 
             fn on_stream(&mut self, cx: &mut $crate::Context<'_, Self>, stream: $crate::StreamId, event: $crate::StreamEvent) {
                 match self.wiring.stream(stream, event) {
-                    $(Some($lane) => _ = self.$lend(cx, |part, cx| part.on_stream(cx, stream, event)),)+
+                    $(Some($index) => _ = self.$accessor(cx, |part, cx| part.on_stream(cx, stream, event)),)+
                     _ => {}
                 }
                 self.drain(cx);
@@ -144,19 +144,19 @@ macro_rules! compose {
                 outcome: Result<(), $crate::PersistError>,
             ) {
                 match self.wiring.receipt(receipt) {
-                    $(Some($lane) => _ = self.$lend(cx, |part, cx| part.on_stored(cx, receipt, outcome)),)+
+                    $(Some($index) => _ = self.$accessor(cx, |part, cx| part.on_stored(cx, receipt, outcome)),)+
                     _ => {}
                 }
                 self.drain(cx);
             }
 
             fn on_pause(&mut self, cx: &mut $crate::Context<'_, Self>, lost: $crate::Duration) {
-                $(_ = self.$lend(cx, |part, cx| part.on_pause(cx, lost));)+
+                $(_ = self.$accessor(cx, |part, cx| part.on_pause(cx, lost));)+
                 self.drain(cx);
             }
 
             fn on_stray_packet(&mut self, cx: &mut $crate::Context<'_, Self>) {
-                $(_ = self.$lend(cx, |part, cx| part.on_stray_packet(cx));)+
+                $(_ = self.$accessor(cx, |part, cx| part.on_stray_packet(cx));)+
                 self.drain(cx);
             }
 
@@ -170,8 +170,8 @@ macro_rules! compose {
                         continue;
                     }
                     match index {
-                        $($lane => room.with_part::<$seats::$part<Self>, _>(|room| {
-                            _ = self.$lend(cx, |part, cx| part.fill(cx, to, room));
+                        $($index => room.with_part::<$seats::$part<Self>, _>(|room| {
+                            _ = self.$accessor(cx, |part, cx| part.fill(cx, to, room));
                         }),)+
                         _ => {}
                     }
@@ -183,13 +183,13 @@ macro_rules! compose {
         impl<$($bound)*> $crate::Composition for $whole {
             const PARTS: u8 = {
                 let mut parts = 0;
-                $(if $lane >= parts { parts = $lane + 1; })+
+                $(if $index >= parts { parts = $index + 1; })+
                 parts
             };
             fn reached(&mut self) -> u32 {
                 // An absent optional part counts as reached.
                 let mut present = 0;
-                $(present |= u32::from($crate::compose!(@there [$($how)?] self, [$($field)+])) << $lane;)+
+                $(present |= u32::from($crate::compose!(@there [$($how)?] self, [$($field)+])) << $index;)+
                 self.wiring.take_reached() | !present
             }
             fn drained(&self) -> bool {
@@ -198,8 +198,8 @@ macro_rules! compose {
         }
     };
 
-    (@seats $bound:tt $whole:ty, $said:ty, $seats:ident, $($part:ident: $of:ty = $lane:literal),+) => {
-        $($crate::part!($bound, $seats::$part<$whole>, $whole, $of, $part, $lane, $said);)+
+    (@seats $bound:tt $whole:ty, $said:ty, $seats:ident, $($part:ident: $of:ty = $index:literal),+) => {
+        $($crate::part!($bound, $seats::$part<$whole>, $whole, $of, $part, $index, $said);)+
     };
 
     (@wire [] $open:tt $($row:tt)+) => {};
@@ -238,18 +238,18 @@ macro_rules! compose {
         }
     };
 
-    (@hear [] $me:tt, $cx:ident, $from:ident, $message:ident, $lend:ident) => {
-        $me.$lend($cx, |part, cx| part.on_message(cx, $from, $message))
+    (@dispatch [] $me:tt, $cx:ident, $from:ident, $message:ident, $accessor:ident) => {
+        $me.$accessor($cx, |part, cx| part.on_message(cx, $from, $message))
     };
-    (@hear [optional] $me:tt, $cx:ident, $from:ident, $message:ident, $lend:ident) => {
-        if $me.$lend($cx, |part, cx| part.on_message(cx, $from, $message)).is_none() {
+    (@dispatch [optional] $me:tt, $cx:ident, $from:ident, $message:ident, $accessor:ident) => {
+        if $me.$accessor($cx, |part, cx| part.on_message(cx, $from, $message)).is_none() {
             $cx.reject($from, "for a protocol that is not here");
             if let Some(stream) = $from.path.stream() {
                 $cx.close(stream);
             }
         }
     };
-    (@hear [$how:ident by $hook:ident] $me:tt, $cx:ident, $from:ident, $message:ident, $lend:ident) => {
+    (@dispatch [$how:ident by $hook:ident] $me:tt, $cx:ident, $from:ident, $message:ident, $accessor:ident) => {
         $me.$hook($cx, $from, $message)
     };
 
@@ -266,25 +266,25 @@ macro_rules! compose {
     };
     (@peers $me:tt, $cx:ident, [$($field:tt)+]) => { &$me.$($field)+ };
 
-    (@lend [optional] $lend:ident, $of:ty, $seat:ty, [$($field:tt)+], [$($dice:tt)+], $peers:tt) => {
-        fn $lend<T>(
+    (@accessor [optional] $accessor:ident, $of:ty, $seat:ty, [$($field:tt)+], [$($rng:tt)+], $peers:tt) => {
+        fn $accessor<T>(
             &mut self,
             cx: &mut $crate::Context<'_, Self>,
             f: impl FnOnce(&mut $of, &mut $crate::Context<'_, $of>) -> T,
         ) -> Option<T> {
             let part = self.$($field)+.as_mut()?;
             let peers = $crate::compose!(@peers self, cx, $peers);
-            Some(cx.with_part::<$seat, _>(&mut self.wiring, &mut self.$($dice)+, peers, |cx| f(part, cx)))
+            Some(cx.with_part::<$seat, _>(&mut self.wiring, &mut self.$($rng)+, peers, |cx| f(part, cx)))
         }
     };
-    (@lend $how:tt $lend:ident, $of:ty, $seat:ty, [$($field:tt)+], [$($dice:tt)+], $peers:tt) => {
-        fn $lend<T>(
+    (@accessor $how:tt $accessor:ident, $of:ty, $seat:ty, [$($field:tt)+], [$($rng:tt)+], $peers:tt) => {
+        fn $accessor<T>(
             &mut self,
             cx: &mut $crate::Context<'_, Self>,
             f: impl FnOnce(&mut $of, &mut $crate::Context<'_, $of>) -> T,
         ) -> T {
             let peers = $crate::compose!(@peers self, cx, $peers);
-            cx.with_part::<$seat, _>(&mut self.wiring, &mut self.$($dice)+, peers, |cx| f(&mut self.$($field)+, cx))
+            cx.with_part::<$seat, _>(&mut self.wiring, &mut self.$($rng)+, peers, |cx| f(&mut self.$($field)+, cx))
         }
     };
 }

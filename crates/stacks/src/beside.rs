@@ -75,7 +75,7 @@ pub type Watcher = Box<dyn FnMut(kv::Event) + Send>;
 /// The receiver of direct messages and delivery results from [`Unicast`]. Its methods are called during the node's turn.
 pub trait Mailbox: Send {
     /// Handles an incoming direct message. Returns whether it was accepted.
-    fn take(&mut self, from: PeerId, letter: DirectMessage) -> bool;
+    fn take(&mut self, from: PeerId, message: DirectMessage) -> bool;
     /// Handles the delivery result of a message sent with [`Beside::send`].
     fn done(&mut self, id: StreamId, outcome: Result<(), Undelivered>);
 }
@@ -361,9 +361,9 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
         &mut self,
         cx: &mut Context<'_, Self>,
         to: PeerId,
-        letter: DirectMessage,
+        message: DirectMessage,
     ) -> Option<Result<StreamId, Undelivered>> {
-        self.call_unicast(cx, |unicast, cx| unicast.send(cx, to, letter))
+        self.call_unicast(cx, |unicast, cx| unicast.send(cx, to, message))
     }
 
     /// Returns the ring versions that other members have reported, or `None` if this node has no ring.

@@ -156,9 +156,9 @@ impl FullStackCluster {
     /// Forms a cluster of the first [`NODES`] hosts and registers a standing query at host 0.
     fn new(seed: u64) -> FullStackCluster {
         let config = CoreConfig::default();
-        let make = move |birth: ProcessStart<'_>| {
-            let number = (LOAD, load(birth.node.into()));
-            full_with(&birth, &config, &name(birth.node), None, |full| with_gauge(full, number, Box::new(drop)))
+        let make = move |start: ProcessStart<'_>| {
+            let number = (LOAD, load(start.node.into()));
+            full_with(&start, &config, &name(start.node), None, |full| with_gauge(full, number, Box::new(drop)))
         };
         let mut world = World::new(NODES + REPLACEMENTS, seed, Links::default(), make);
         crate::cluster::form(&mut world, NODES, Duration::from_secs(120)).expect("the cluster forms");

@@ -105,15 +105,15 @@ impl<'a> Run<'a> {
         let tombstone = case.tombstone().unwrap_or(config.swim.tombstone);
         config.swim = Arc::new(swim::Config { tombstone, ..(*config.swim).clone() });
         config.events.window = WINDOW;
-        let mut world = World::new(case.nodes, case.seed, case.links.clone(), move |birth| {
-            let name_of = host_names.borrow()[birth.node as usize];
-            let config = CoreConfig { spread: carry.for_host(birth.node), ..config.clone() };
-            let (sender, kv_sender, host) = (sender.clone(), kv_sender.clone(), birth.node);
+        let mut world = World::new(case.nodes, case.seed, case.links.clone(), move |start| {
+            let name_of = host_names.borrow()[start.node as usize];
+            let config = CoreConfig { spread: carry.for_host(start.node), ..config.clone() };
+            let (sender, kv_sender, host) = (sender.clone(), kv_sender.clone(), start.node);
             // The receiver may already be dropped when a node emits its last event.
             let listener = Box::new(move |event| _ = sender.send((host, event)));
             let gauge = (sums::GAUGE, sums::gauge_value(id(name_of)));
-            let encryption = sealed.then(|| encryption_config(birth.seed, Mode::Require));
-            full_with(&birth, &config, &name(name_of), encryption, |full| {
+            let encryption = sealed.then(|| encryption_config(start.seed, Mode::Require));
+            full_with(&start, &config, &name(name_of), encryption, |full| {
                 let mut lifecycle = lifecycle::Config::default();
                 lifecycle.has_seeds = name_of == host;
                 lifecycle.may_be_seed = true;
@@ -122,13 +122,13 @@ impl<'a> Run<'a> {
                     return full.with_membership(Membership::Partial, Arc::default());
                 }
                 let full = match ring {
-                    Some(slots) => ring::add(full, slots, &birth.disk.restored()),
-                    None if has_state => full.with_state(Arc::default(), &birth.disk.restored()),
+                    Some(slots) => ring::add(full, slots, &start.disk.restored()),
+                    None if has_state => full.with_state(Arc::default(), &start.disk.restored()),
                     None => full,
                 };
                 let full = with_gauge(full, gauge, listener);
                 let watcher = Box::new(move |event| _ = kv_sender.send((host, event)));
-                if has_kv { with_replica(full, birth.disk, watcher) } else { full }
+                if has_kv { with_replica(full, start.disk, watcher) } else { full }
             })
         });
         world.set_segments(case.segments);

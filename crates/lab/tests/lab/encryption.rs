@@ -90,8 +90,8 @@ fn replay(world: &mut World<Full>, recorded: &[(u32, u32, Vec<u8>)], to: u32) {
 #[test]
 fn duplicate_node_gets_name_taken_and_nonces_stay_unique() {
     let config = CoreConfig::default();
-    let make = move |birth: ProcessStart<'_>| {
-        full(&birth, &config, &name(birth.node.min(3)), Some(encryption_config(birth.seed, Mode::Require)))
+    let make = move |start: ProcessStart<'_>| {
+        full(&start, &config, &name(start.node.min(3)), Some(encryption_config(start.seed, Mode::Require)))
     };
     let mut world = World::new(5, 2, Links::default(), make);
     let capture = start_capture(&mut world);

@@ -19,6 +19,7 @@ fn false_delivery_report_is_caught() {
         let (seeds, script) = (vec![0], script.clone());
         Case { nodes: 8, seeds, links, carry, calm_ms: 40_000, end_ms: 60_000, mutant, script, ..case }
     };
+    // The former name of `sent copy counts as delivered`.
     let violation = verify(&case("told counts as covered")).violation;
     assert_eq!(violation.map(|violation| violation.invariant), Some(bruit_lab::check::Invariant::D4));
     assert_eq!(verify(&case("")).violation, None);
