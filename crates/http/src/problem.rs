@@ -7,6 +7,9 @@ use bruit::{CallError, JoinError, Stopped};
 use bruit_api::problem::{ProblemCode, ProblemDetails, SettingError};
 use std::borrow::Cow;
 
+/// Replaces the library's message, whose remedy is a call.
+const NO_RING: &str = "the ring is not enabled on this agent; start it with `--ring ready`, or set `ring = \"ready\"`";
+
 /// The number of characters that [`abridge`] keeps at each end of a text.
 const ABRIDGE_KEEP_CHARS: usize = 200;
 
@@ -142,7 +145,7 @@ impl From<CallError> for Problem {
             CallError::Unowned(_) => (StatusCode::NOT_FOUND, ProblemCode::NoOwner),
             CallError::NotInRing(_) => (StatusCode::NOT_FOUND, ProblemCode::UnknownMember),
             CallError::Undelivered(_) => (StatusCode::GATEWAY_TIMEOUT, ProblemCode::Timeout),
-            CallError::NoRing => (StatusCode::CONFLICT, ProblemCode::NoRing),
+            CallError::NoRing => return Problem::new(StatusCode::CONFLICT, ProblemCode::NoRing, NO_RING),
             CallError::NotSafe { .. } => (StatusCode::GATEWAY_TIMEOUT, ProblemCode::NotSafe),
             CallError::NotHandedOver { .. } => (StatusCode::GATEWAY_TIMEOUT, ProblemCode::NotSafe),
             CallError::TooManyEvents => (StatusCode::TOO_MANY_REQUESTS, ProblemCode::TooManyEvents),
