@@ -13,8 +13,6 @@ mod observe;
 mod query;
 mod ring;
 mod service;
-#[cfg(feature = "lab")]
-mod simulation;
 mod state;
 mod tokens;
 mod wait;
@@ -23,10 +21,13 @@ mod watch;
 #[cfg(not(feature = "lab"))]
 use crate::without_lab::Simulation;
 use bruit_daemon::settings::AgentOptions;
+#[cfg(feature = "lab")]
+use bruit_workbench::Simulation;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use std::path::PathBuf;
 
 pub(crate) use aggregate::{AggregateCommand, FilterOptions, QueryOptions};
+pub(crate) use bruit_terminal::output::Format;
 pub(crate) use credentials::CredentialOptions;
 pub(crate) use decode::DecodeOptions;
 pub(crate) use event::{EventCommand, EventOptions};
@@ -38,8 +39,6 @@ pub(crate) use observe::{CassandraOptions, ObserveOptions, SerfPoolOptions, Targ
 pub(crate) use query::QueryCommand;
 pub(crate) use ring::RingCommand;
 pub(crate) use service::{AddOptions, ServiceCommand};
-#[cfg(feature = "lab")]
-pub(crate) use simulation::*;
 pub(crate) use state::StateCommand;
 pub(crate) use tokens::Tokens;
 pub(crate) use wait::{WaitOptions, positive_duration};
@@ -86,15 +85,6 @@ impl Output {
     pub(crate) fn lines(self) -> Format {
         if self == Output::Text { Format::Text } else { Format::Json }
     }
-}
-
-/// The output format of a line-oriented command.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Format {
-    /// Human-readable text.
-    Text,
-    /// One JSON object per line.
-    Json,
 }
 
 /// Parses the command line, or exits. Negative numbers are accepted as values, which is unambiguous because no flag is a digit.

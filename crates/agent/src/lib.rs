@@ -1,31 +1,24 @@
 //! The `bruit` command: the agent, its client commands, the demo, the benchmarks and the simulator.
 
-#![cfg_attr(not(feature = "lab"), allow(dead_code, reason = "only the commands of that feature use some shared functions"))]
-
-// First, because its printing macros replace the standard ones in all modules below.
 #[macro_use]
-mod output;
+extern crate bruit_terminal;
 
-#[cfg(feature = "lab")]
-mod bench;
 mod cli;
 mod client;
 mod config;
 mod decode;
-#[cfg(feature = "lab")]
-mod demo;
-mod exit;
-mod files;
+mod generated;
 mod keys;
-#[cfg(feature = "lab")]
-mod lab;
 mod observe;
-mod text;
 mod tokens;
 #[cfg(any(test, not(feature = "lab")))]
 mod without_lab;
 
+use bruit::KeyFileError;
+use bruit_daemon::BAD_CONFIG;
 use bruit_daemon::settings::AgentOptions;
+use bruit_interop::cassandra::BindError;
+use bruit_terminal::{exit, files, output, text};
 use cli::{Client, Command, Config, Keys};
 use std::io::Write;
 use std::process::ExitCode;
@@ -59,29 +52,28 @@ pub fn run() -> ExitCode {
         Command::Decode(options) => decode::run(&options, lines),
         Command::Simulation(command) => command.run(lines),
         Command::Version => {
-            output::version(lines);
+            generated::version(lines);
             Ok(ExitCode::SUCCESS)
         }
         Command::Completion { shell } => {
-            output::completion(shell, lines);
+            generated::completion(shell, lines);
             Ok(ExitCode::SUCCESS)
         }
-        Command::Man { dir } => output::manual(dir.as_deref(), lines),
+        Command::Man { dir } => generated::manual(dir.as_deref(), lines),
     };
     output::checked(std::io::stdout().flush());
     done.unwrap_or_else(|error| {
         eprintln!("bruit: {error:#}");
-        files::exit_code(&error)
+        exit_code(&error)
     })
 }
 
-#[cfg(feature = "lab")]
-impl cli::Simulation {
-    fn run(self, format: cli::Format) -> anyhow::Result<ExitCode> {
-        match self {
-            Self::Demo(options) => demo::run(&options, format),
-            Self::Bench(command) => bench::run(command, format),
-            Self::Lab(command) => lab::run(command, format),
-        }
+/// Returns the exit code for a command that failed with `error`.
+fn exit_code(error: &anyhow::Error) -> ExitCode {
+    let is_tls_file = matches!(error.downcast_ref(), Some(BindError::TlsFile { .. }));
+    if error.is::<files::UnusableFile>() || error.is::<KeyFileError>() || is_tls_file {
+        BAD_CONFIG.into()
+    } else {
+        ExitCode::FAILURE
     }
 }

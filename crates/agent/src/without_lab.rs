@@ -1,13 +1,11 @@
 //! Stands in for `demo`, `bench` and `lab` in a build without the cargo feature `lab`.
 
 use crate::cli::Format;
+use crate::exit::USAGE;
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use std::ffi::OsString;
 use std::process::ExitCode;
-
-/// The exit code for invalid usage.
-const USAGE: u8 = 2;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Simulation {

@@ -6,7 +6,8 @@ use super::repository::{TextFile, assert_none, files_with};
 const MAX_LINES: usize = 600;
 
 /// The crates that may perform I/O. All others receive the time and an RNG from their caller and return their effects.
-pub(crate) const IO_CRATES: [&str; 8] = ["bruit", "api", "http", "observer", "daemon", "interop", "agent", "blackbox"];
+pub(crate) const IO_CRATES: [&str; 10] =
+    ["bruit", "api", "http", "observer", "daemon", "interop", "terminal", "workbench", "agent", "blackbox"];
 
 /// This file, which is exempt from [`find_anywhere`] because it contains the forbidden strings.
 const THIS_FILE: &str = "crates/agent/tests/agent/house/tidy.rs";
@@ -179,7 +180,7 @@ fn every_file_of_a_page_is_served() {
     let all = files_with(&["rs", "html", "js", "css", "svg"]);
     for (folder, list) in [
         ("crates/observer/src/page/", "crates/observer/src/page.rs"),
-        ("crates/agent/src/lab_page/", "crates/agent/src/lab/serve/page.rs"),
+        ("crates/workbench/src/lab_page/", "crates/workbench/src/lab/serve/page.rs"),
     ] {
         let list = &all.iter().find(|t| t.path == list).expect(list).text;
         let files: Vec<String> = all.iter().filter_map(|t| Some(format!("{:?}", t.path.strip_prefix(folder)?))).collect();

@@ -6,13 +6,13 @@ fn needs_escape(c: char) -> bool {
 }
 
 /// Escapes control characters, so that text from other nodes cannot inject terminal escape sequences or reorder a line.
-pub(crate) fn sanitize(text: &str) -> String {
+pub fn sanitize(text: &str) -> String {
     let escape = |c: char| if needs_escape(c) { c.escape_default().to_string() } else { c.to_string() };
     text.chars().map(escape).collect()
 }
 
 /// Escapes the same characters in compact JSON, without changing its value.
-pub(crate) fn sanitize_json(json: &str) -> String {
+pub fn sanitize_json(json: &str) -> String {
     let mut escaped = String::with_capacity(json.len());
     for c in json.chars() {
         if needs_escape(c) { escaped += &format!("\\u{:04x}", u32::from(c)) } else { escaped.push(c) }
@@ -21,7 +21,7 @@ pub(crate) fn sanitize_json(json: &str) -> String {
 }
 
 /// Returns the lines of a table in which each column is as wide as its widest cell.
-pub(crate) fn table_lines<const N: usize>(header: [String; N], rows: impl Iterator<Item = [String; N]>) -> Vec<String> {
+pub fn table_lines<const N: usize>(header: [String; N], rows: impl Iterator<Item = [String; N]>) -> Vec<String> {
     let rows: Vec<[String; N]> = [header].into_iter().chain(rows).collect();
     let widths: Vec<usize> = (0..N).map(|i| rows.iter().map(|r| r[i].chars().count()).max().unwrap_or_default()).collect();
     let line = |row: &[String; N]| {
@@ -32,7 +32,7 @@ pub(crate) fn table_lines<const N: usize>(header: [String; N], rows: impl Iterat
 }
 
 /// Prints the table of [`table_lines`].
-pub(crate) fn table<const N: usize>(header: [String; N], rows: impl Iterator<Item = [String; N]>) {
+pub fn table<const N: usize>(header: [String; N], rows: impl Iterator<Item = [String; N]>) {
     table_lines(header, rows).iter().for_each(|line| println!("{line}"));
 }
 

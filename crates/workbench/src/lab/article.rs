@@ -41,13 +41,13 @@ fn print(row: &Row, seed: u64) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::Cli;
-    use clap::Parser;
+    use crate::Simulation;
+    use clap::{Command, Subcommand};
 
     #[test]
     fn every_claim_has_a_valid_command() {
         for Claim { name, command, .. } in CLAIMS {
-            let parsed = Cli::try_parse_from(command.split(' '));
+            let parsed = Simulation::augment_subcommands(Command::new("bruit")).try_get_matches_from(command.split(' '));
             assert!(parsed.is_ok(), "{name}: {command}: {}", parsed.err().map(|e| e.to_string()).unwrap_or_default());
         }
     }

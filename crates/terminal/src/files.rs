@@ -1,21 +1,17 @@
-//! Files that commands read and write, and the exit code for one that cannot be used.
+//! Files that commands read and write.
 
 use anyhow::{Context, Result};
-use bruit::KeyFileError;
-use bruit_daemon::BAD_CONFIG;
-use bruit_interop::cassandra::BindError;
 use std::fmt;
 use std::io::{self, Write};
 use std::path::Path;
-use std::process::ExitCode;
 
 /// The context of an error that makes a command exit with 78.
 #[derive(Debug)]
-pub(crate) struct UnusableFile(String);
+pub struct UnusableFile(String);
 
 impl UnusableFile {
     /// Creates the context "cannot `action` `path`".
-    pub(crate) fn new(action: &str, path: &Path) -> UnusableFile {
+    pub fn new(action: &str, path: &Path) -> UnusableFile {
         UnusableFile(format!("cannot {action} {}", path.display()))
     }
 }
@@ -26,19 +22,13 @@ impl fmt::Display for UnusableFile {
     }
 }
 
-/// Returns the exit code for a command that failed with `error`.
-pub(crate) fn exit_code(error: &anyhow::Error) -> ExitCode {
-    let is_tls_file = matches!(error.downcast_ref(), Some(BindError::TlsFile { .. }));
-    if error.is::<UnusableFile>() || error.is::<KeyFileError>() || is_tls_file { BAD_CONFIG.into() } else { ExitCode::FAILURE }
-}
-
 /// Writes a file that may already exist, so a retry overwrites what a failed attempt left. The path may name a device or a pipe.
-pub(crate) fn overwrite(path: &Path, contents: &str) -> Result<()> {
+pub fn overwrite(path: &Path, contents: &str) -> Result<()> {
     std::fs::write(path, contents).context(UnusableFile::new("write", path))
 }
 
 /// Creates a file that must not exist and that only its owner can read. It appears complete or not at all, even after a crash.
-pub(crate) fn create_secret(path: &Path, contents: &[u8]) -> io::Result<()> {
+pub fn create_secret(path: &Path, contents: &[u8]) -> io::Result<()> {
     write_temporary(path, contents)?.persist_noclobber(path)?;
     // Best effort: a directory can be writable without being readable.
     _ = std::fs::File::open(directory_of(path)).and_then(|directory| directory.sync_all());
@@ -46,7 +36,7 @@ pub(crate) fn create_secret(path: &Path, contents: &[u8]) -> io::Result<()> {
 }
 
 /// Checks that [`create_secret`] could write beside `path`, and leaves nothing behind.
-pub(crate) fn probe_secret(path: &Path) -> io::Result<()> {
+pub fn probe_secret(path: &Path) -> io::Result<()> {
     if path.as_os_str().as_encoded_bytes().ends_with(b"/") {
         return Err(io::ErrorKind::IsADirectory.into());
     }

@@ -1,4 +1,4 @@
-//! The commands that the cargo feature `lab` adds: `demo`, `bench` and `lab`.
+//! The arguments of the commands. Clap turns their doc comments into their help.
 
 mod bench;
 mod demo;
@@ -12,15 +12,18 @@ pub(crate) use bench::{
     NetworkOptions, ObserveBenchOptions, OverlayBenchOptions, QueryBenchOptions, RequestsOptions, RingBenchOptions,
     RotateBenchOptions, ScaleOptions, SerfOptions, ServicesBenchOptions, StackOptions, StateDetector, StateOptions,
 };
+pub(crate) use bruit_terminal::output::Format;
 pub(crate) use demo::DemoOptions;
 pub(crate) use lab::{
     ArticleOptions, CheckOptions, CompareOptions, Compared, Detector, DetectorOptions, Environment, Lab, LabRun, PaperOptions,
     Papers, ReplayOptions, ReportOptions, RunOptions, RunStateOptions, ServeOptions, SweepOptions,
 };
 
+/// The commands of this crate.
 #[derive(Debug, Subcommand)]
 #[allow(clippy::large_enum_variant, reason = "a process has one value of it")]
-pub(crate) enum Simulation {
+#[expect(private_interfaces, reason = "other crates only parse and run it")]
+pub enum Simulation {
     /// Run a demo cluster in one process.
     ///
     /// Starts real nodes on loopback and plays a series of scenes. On a terminal it shows a live table and serves a web page.
