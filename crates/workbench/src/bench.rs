@@ -11,6 +11,7 @@ mod kv;
 mod loopback;
 mod observe;
 mod overlay;
+mod processes;
 mod query;
 mod requests;
 mod ring;
@@ -28,9 +29,11 @@ use crate::cli::{Bench, ClusterOptions, Format};
 use crate::output::{self, progress};
 use anyhow::Result;
 use bruit_lab::bench::{self, Figures, Options, Spread};
+use indicatif::ProgressBar;
 use serde::Serialize;
 use std::process::ExitCode;
 use std::time::Duration;
+use tokio::runtime::Runtime;
 
 pub(crate) fn run(command: Bench, format: Format) -> Result<ExitCode> {
     if cfg!(debug_assertions) {
@@ -129,6 +132,22 @@ fn print_spread(name: &str, Spread { min, median, max }: Spread) {
 /// Formats a measurement. `None` stands for a timeout.
 fn cell(value: Option<f64>) -> String {
     value.map_or("never".into(), |value| format!("{value:.1}"))
+}
+
+/// Builds a single-threaded runtime, like the agent's.
+fn runtime() -> std::io::Result<Runtime> {
+    tokio::runtime::Builder::new_current_thread().enable_all().build()
+}
+
+/// Advances `bar` to the step `name`.
+fn step(bar: &ProgressBar, name: impl Into<String>) {
+    bar.set_message(name.into());
+    bar.inc(1);
+}
+
+/// Returns the name of a cluster's node.
+fn name(index: usize) -> String {
+    format!("node-{index:03}")
 }
 
 /// Returns the given percentile of `all`, which it sorts.

@@ -3,7 +3,8 @@
 use super::bound::Bound;
 use super::child::{Child, Workspace};
 use super::client::{ApiClient, Subscriber};
-use super::percentile;
+use super::loopback::{self, SETTLE_TIME};
+use super::{percentile, step};
 use crate::cli::{BenchAgentOptions, Format};
 use crate::output::{self, progress};
 use anyhow::{Context, Result, bail};
@@ -21,8 +22,6 @@ use tokio::time::{Instant, sleep, timeout};
 const NAME: &str = "bench";
 /// The size of the idle agent's cluster, including the agent.
 const IDLE_CLUSTER_SIZE: u16 = 5;
-/// The time for traffic to subside after a join.
-const SETTLE_TIME: Duration = Duration::from_secs(10);
 /// The number of nodes that join concurrently, chosen to fit a listener's accept backlog.
 const JOIN_BATCH: usize = 250;
 /// The timeout for a join or for the delivery of an event.
@@ -88,11 +87,6 @@ async fn measure(options: &BenchAgentOptions, bar: &ProgressBar) -> Result<Figur
     Ok(Figures { idle: idle(options, bar).await?, busy: busy(options, bar).await? })
 }
 
-fn step(bar: &ProgressBar, name: &'static str) {
-    bar.set_message(name);
-    bar.inc(1);
-}
-
 /// Starts a converged cluster of `n` nodes in this process. The nodes join in batches, each through a member of the previous
 /// batch, so that neither a listener's backlog nor the file descriptor limit affects the measurement.
 async fn cluster(n: u16, profile: Profile) -> Result<Vec<Node>> {
@@ -101,15 +95,13 @@ async fn cluster(n: u16, profile: Profile) -> Result<Vec<Node>> {
         let seed = nodes.last().map(Node::local_addr);
         let batch = if seed.is_some() { JOIN_BATCH.min(usize::from(n) - nodes.len()) } else { 1 };
         for i in nodes.len()..nodes.len() + batch {
-            let node = Node::bind("127.0.0.1:0").profile(profile).name(format!("node-{i:04}")).start().await?;
+            let node = loopback::node(&format!("node-{i:04}"), None).profile(profile).start().await?;
             if let Some(seed) = seed {
                 join_unrecorded(&node, seed).await?;
             }
             nodes.push(node);
         }
-        timeout(TIMEOUT, wait_until_converged(&nodes))
-            .await
-            .with_context(|| format!("the cluster of {} members did not converge", nodes.len()))??;
+        loopback::converge(&nodes).await?;
     }
     Ok(nodes)
 }
@@ -121,22 +113,13 @@ async fn join_unrecorded(node: &Node, seed: SocketAddr) -> Result<()> {
     Ok(node.handle().command(move |full, cx| full.join(cx, &[contact])).await?)
 }
 
-async fn wait_until_converged(nodes: &[Node]) -> Result<()> {
-    for node in nodes {
-        while node.handle().inspect(|full| full.swim().members().count()).await? < nodes.len() {
-            sleep(Duration::from_millis(50)).await;
-        }
-    }
-    Ok(())
-}
-
 /// Starts an agent that joins `nodes`. Returns it with the time that the join took, in milliseconds.
 async fn start_agent(workspace: &Workspace, nodes: &[Node]) -> Result<(Child, f64)> {
     let (start, seed) = (Instant::now(), nodes[0].local_addr().to_string());
     let child = Child::start(workspace.agent(NAME)?.args(["--bind", "127.0.0.1:0", "--join", &seed, "--log", "warn"]))?;
     let converged = async {
         loop {
-            if let Ok(mut api) = ApiClient::connect(&workspace.socket(NAME)).await
+            if let Ok(mut api) = workspace.api(NAME).await
                 && let Ok(info) = api.get("/v1/info").await
                 && let Ok(info) = serde_json::from_slice::<Value>(&info)
                 && info["members"]["alive"].as_u64() == Some(nodes.len() as u64 + 1)
@@ -180,10 +163,7 @@ async fn busy(options: &BenchAgentOptions, bar: &ProgressBar) -> Result<Busy> {
     let (mut latencies, answer_bytes) = measure_requests(&socket, options.asked).await?;
     step(bar, "streams");
     // Use a separate thread: the members also process the events, which would delay the subscribers.
-    let mut streamed = tokio::task::spawn_blocking(move || {
-        tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(measure_streams(&socket))
-    })
-    .await??;
+    let mut streamed = tokio::task::spawn_blocking(move || super::runtime()?.block_on(measure_streams(&socket))).await??;
     Ok(Busy {
         members: options.members,
         rss_mib,

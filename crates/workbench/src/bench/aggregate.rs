@@ -45,7 +45,7 @@ pub(crate) fn aggregate(options: &AggregateOptions, format: Format) -> Result<Ex
         let bounds = bounds(&figures);
         return Ok(report(Report { figures, bounds }, format));
     }
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let runtime = super::runtime()?;
     let figures = runtime.block_on(on_sockets(options))?;
     // Absolute times depend on the machine, but their ratio does not.
     let ratio = figures.asked_ms.median.zip(figures.event_wait_all_ms.median).map(|(queries, event)| queries / event);
@@ -68,10 +68,7 @@ fn report<F: Serialize>(report: Report<F>, format: Format) -> ExitCode {
 fn in_simulator(options: &AggregateOptions) -> Figures {
     let bar = progress(lab::STEPS, "steps");
     let options = Options { trials: options.trials, seed: options.seed, threads: output::threads() };
-    let figures = lab::measure(&options, &|step| {
-        bar.set_message(step);
-        bar.inc(1);
-    });
+    let figures = lab::measure(&options, &|name| super::step(&bar, name));
     bar.finish_and_clear();
     figures
 }

@@ -1,14 +1,13 @@
 //! Child processes and their files. Both are removed on drop, so also after an error or a signal.
 
+use super::client::ApiClient;
 use anyhow::{Context, Result, bail};
-use bruit_daemon::process;
 use rustix::process::{Pid, Signal, kill_process};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::Duration;
 use tempfile::TempDir;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -17,7 +16,7 @@ const PORTS: Range<u32> = 24_000..32_000;
 
 /// Runs `work` on a new runtime. A signal that would end the process cancels it instead, which drops its children.
 pub(super) fn interruptible<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
-    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
+    super::runtime()?.block_on(async {
         let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
         let mut hangup = signal(SignalKind::hangup())?;
         tokio::select! {
@@ -72,9 +71,14 @@ impl Workspace {
         command
     }
 
-    /// Returns a command that runs the current executable as the agent `name`.
+    /// Returns a command that runs the current executable.
+    pub(super) fn bruit(&self) -> Result<Command> {
+        Ok(self.command(&std::env::current_exe().context("cannot locate the current executable")?))
+    }
+
+    /// Returns a command that runs the agent `name`.
     pub(super) fn agent(&self, name: &str) -> Result<Command> {
-        let mut command = self.command(&std::env::current_exe().context("cannot locate the current executable")?);
+        let mut command = self.bruit()?;
         command.args(["agent", "--node", name]).env("XDG_RUNTIME_DIR", self.path());
         Ok(command)
     }
@@ -99,6 +103,11 @@ impl Workspace {
     /// Returns the control socket of the agent `name`.
     pub(super) fn socket(&self, name: &str) -> PathBuf {
         bruit_daemon::socket_path::socket(&self.path().join("bruit"), name)
+    }
+
+    /// Connects to the API of the agent `name`.
+    pub(super) async fn api(&self, name: &str) -> Result<ApiClient> {
+        ApiClient::connect(&self.socket(name)).await
     }
 }
 
@@ -135,9 +144,4 @@ impl Drop for Child {
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
-}
-
-/// Returns the total CPU time of `children`.
-pub(super) fn cpu(children: &[Child]) -> Result<Duration> {
-    children.iter().map(|child| process::cpu_of(child.id())).sum()
 }

@@ -1,11 +1,12 @@
 //! The measurements of bruit and of another system, side by side.
 
 use super::cell;
-use super::child::find_program;
+use super::child::{find_program, interruptible};
 use anyhow::{Context, Result};
 use bruit_lab::bench::{Sample, Summary};
+use indicatif::ProgressBar;
 use serde_json::{Map, Value, json};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// An installed program that bruit is compared with.
@@ -50,6 +51,26 @@ impl Comparison {
     /// Returns the number of systems that are measured.
     pub(super) fn systems(&self) -> u64 {
         1 + u64::from(self.peer.is_some())
+    }
+
+    /// Runs the trials of both systems in turns, and then clears `bar`. `trial` receives the peer's program, or `None` for bruit.
+    pub(super) fn measure(
+        &mut self,
+        trials: u32,
+        bar: &ProgressBar,
+        trial: impl AsyncFn(Option<&Path>) -> Result<Sample>,
+    ) -> Result<()> {
+        let outcome = interruptible(async {
+            for _ in 0..trials {
+                self.ours.push(trial(None).await.context("cannot measure bruit")?);
+                if let Some(Peer { name, program, .. }) = &self.peer {
+                    self.theirs.push(trial(Some(program)).await.with_context(|| format!("cannot measure {name}"))?);
+                }
+            }
+            Ok(())
+        });
+        bar.finish_and_clear();
+        outcome
     }
 
     /// Returns the spread of each measurement for both systems, and the ratio of their medians.

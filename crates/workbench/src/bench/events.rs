@@ -1,21 +1,19 @@
 //! `bruit bench events`: sends events from every agent at a steady rate, and checks that each agent delivers all of them.
 
+use super::loopback;
 use crate::cli::{BenchEventsOptions, Format};
 use crate::output::{self, progress};
 use anyhow::{Context, Result, ensure};
 use bruit::{CallError, Event, Events, MaxRate, Node, PeerId};
 use serde::Serialize;
 use std::collections::BTreeSet;
-use std::future::pending;
 use std::process::ExitCode;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use tokio::runtime::{Builder, Handle};
+use tokio::runtime::Handle;
 use tokio::task::unconstrained;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until};
 
-/// The timeout for the cluster to converge.
-const JOIN_TIMEOUT: Duration = Duration::from_secs(300);
 /// How far a sender may fall behind its schedule and still catch up. This avoids a burst after a long stall of the machine.
 const MAX_CATCH_UP: Duration = Duration::from_secs(1);
 /// Outstanding events count as missed after this long without a delivery. Failed repair sessions are retried within 45 s.
@@ -85,21 +83,11 @@ struct Counts {
 
 struct Agent {
     node: Node,
-    /// The agent's runtime. Each agent has its own thread, so that it competes for the CPU like a separate process.
     runtime_handle: Handle,
     counts: Mutex<Counts>,
 }
 
 impl Agent {
-    async fn start(i: u16, seed: Option<String>, max_rate: MaxRate) -> Result<Agent> {
-        let runtime = Builder::new_current_thread().enable_all().build()?;
-        let runtime_handle = runtime.handle().clone();
-        std::thread::spawn(move || runtime.block_on(pending::<()>()));
-        let node = Node::bind("127.0.0.1:0").name(format!("agent-{}", i + 1)).seeds(seed).max_event_rate(max_rate);
-        let node = runtime_handle.spawn(async { node.start().await }).await?.context("cannot start an agent")?;
-        Ok(Agent { node, runtime_handle, counts: Mutex::default() })
-    }
-
     fn counts(&self) -> MutexGuard<'_, Counts> {
         self.counts.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -144,27 +132,21 @@ impl Agent {
 
 /// Starts a converged cluster of `n` agents.
 async fn cluster(n: u16, max_rate: MaxRate) -> Result<Vec<Arc<Agent>>> {
-    let mut agents: Vec<Arc<Agent>> = Vec::new();
-    for i in 0..n {
-        let seed = agents.first().map(|first| first.node.local_addr().to_string());
-        agents.push(Arc::new(Agent::start(i, seed, max_rate).await?));
+    let mut nodes = Vec::new();
+    let mut agents = Vec::new();
+    for i in 1..=n {
+        let builder = loopback::node(&format!("agent-{i}"), nodes.first()).max_event_rate(max_rate);
+        let (node, runtime_handle) = loopback::start_on_thread(builder).await?;
+        nodes.push(node.clone());
+        agents.push(Arc::new(Agent { node, runtime_handle, counts: Mutex::default() }));
     }
-    let all = async {
-        for agent in &agents {
-            while agent.node.members().await?.iter().filter(|member| member.is_live()).count() < agents.len() {
-                sleep(POLL_INTERVAL).await;
-            }
-        }
-        anyhow::Ok(())
-    };
-    timeout(JOIN_TIMEOUT, all).await.context("the cluster did not converge")??;
+    loopback::converge(&nodes).await?;
     Ok(agents)
 }
 
 /// Runs `bench events`. Exits 1 if an agent missed an event or delivered one twice.
 pub(crate) fn events(options: &BenchEventsOptions, format: Format) -> Result<ExitCode> {
-    let runtime = Builder::new_current_thread().enable_all().build()?;
-    let report = runtime.block_on(measure(options))?;
+    let report = super::runtime()?.block_on(measure(options))?;
     match format {
         Format::Json => output::json(&report),
         Format::Text => print(&report),

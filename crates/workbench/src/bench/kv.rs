@@ -1,12 +1,13 @@
 //! `bruit bench kv`: measures a persistent key-value store on three nodes, then the bootstrap of a fourth.
 
 use super::bound::Bound;
-use super::print_spreads;
+use super::{loopback, percentile, print_spreads, runtime};
 use crate::cli::{Format, KvBenchOptions};
 use crate::output::{self, progress};
 use anyhow::{Context, Result, ensure};
 use bruit::Node;
 use bruit::kv::{Config, Stage, WatchEvent, Write};
+use bruit_daemon::process::resident;
 use bruit_lab::bench::Spread;
 use serde::Serialize;
 use std::fs::File;
@@ -14,8 +15,6 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
-use tokio::runtime::{Builder, Runtime};
-use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
 /// The value of every entry. Bulk keys are 24 bytes long.
@@ -62,11 +61,6 @@ impl Drop for TempDir {
     }
 }
 
-/// Builds a single-threaded runtime, like the agent's.
-fn runtime() -> std::io::Result<Runtime> {
-    Builder::new_current_thread().enable_all().build()
-}
-
 /// Runs `bench kv`. Exits 1 if the memory per entry exceeds its bound.
 pub(crate) fn kv(options: &KvBenchOptions, format: Format) -> Result<ExitCode> {
     let runtime = runtime()?;
@@ -93,19 +87,10 @@ pub(crate) fn kv(options: &KvBenchOptions, format: Format) -> Result<ExitCode> {
     Ok(output::exit_code(bound.is_none_or(|bound| bound.kept)))
 }
 
-/// Starts a node on a dedicated thread, which runs until the process exits.
 async fn start(name: &str, dir: &Path, seed: Option<&Node>) -> Result<Node> {
-    let seeds = seed.map(|node| node.local_addr().to_string());
     let config = Config { max: 8 << 30, ..Config::default() };
-    let node = Node::bind("127.0.0.1:0").name(name).seeds(seeds).data_dir(dir.join(name)).kv(config);
-    let (runtime, (started_tx, started)) = (runtime()?, oneshot::channel());
-    std::thread::Builder::new().name(name.into()).spawn(move || {
-        runtime.block_on(async {
-            let _ = started_tx.send(node.start().await);
-            std::future::pending::<()>().await;
-        });
-    })?;
-    Ok(started.await??)
+    let (node, _) = loopback::start_on_thread(loopback::node(name, seed).data_dir(dir.join(name)).kv(config)).await?;
+    Ok(node)
 }
 
 async fn measure(entries: u64, dir: &Path) -> Result<Figures> {
@@ -114,17 +99,15 @@ async fn measure(entries: u64, dir: &Path) -> Result<Figures> {
     for node in [&a, &b, &c] {
         ensure!(node.kv().ready(BASE_TIMEOUT).await?, "a node's key-value store did not become ready");
     }
-    let (seen, acknowledged, synced) = time_single_writes(&a, &b, dir).await?;
-    let before = resident();
+    let (mut seen, acknowledged, synced) = time_single_writes(&a, &b, dir).await?;
+    let before = resident().ok();
     let written_per_s = write_in_bulk(&a, &[&b, &c], entries).await?;
     let bytes_per_entry =
-        resident().zip(before).map(|(after, before)| after.saturating_sub(before) as f64 / (3 * entries) as f64);
+        resident().ok().zip(before).map(|(after, before)| after.saturating_sub(before) as f64 / (3 * entries) as f64);
     let (filled_s, question_ms) = bootstrap(dir, &a, entries).await?;
-    let mut sorted = seen.clone();
-    sorted.sort_by(f64::total_cmp);
     Ok(Figures {
         entries,
-        seen_p99_ms: sorted[sorted.len() * 99 / 100],
+        seen_p99_ms: percentile(&mut seen, 99),
         seen_ms: Spread::of(seen),
         acknowledged_ms: Spread::of(acknowledged),
         disk_sync_ms: Spread::of(synced),
@@ -218,11 +201,4 @@ async fn bootstrap(dir: &Path, a: &Node, entries: u64) -> Result<(f64, Spread)> 
     }
     bar.finish_and_clear();
     Ok((started_at.elapsed().as_secs_f64(), Spread::of(waits)))
-}
-
-/// Returns the resident memory of this process, in bytes.
-fn resident() -> Option<u64> {
-    let text = std::fs::read_to_string("/proc/self/status").ok()?;
-    let line = text.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
-    Some(line.trim().strip_suffix(" kB")?.trim().parse::<u64>().ok()? * 1024)
 }

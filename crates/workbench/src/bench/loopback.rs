@@ -1,4 +1,4 @@
-//! A cluster of nodes in one process, connected by real loopback sockets.
+//! Library nodes in this process, connected by real loopback sockets.
 
 use super::tally::Tally;
 use anyhow::{Context, Result};
@@ -6,13 +6,47 @@ use bruit::proto::Rng;
 use bruit::{Builder, Node, Traffic};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::runtime::Handle;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 /// Nodes start at random times within this window, so that their timers do not fire together.
 const START_WINDOW: Duration = Duration::from_secs(2);
 /// The time for traffic to subside after a join.
 pub(super) const SETTLE_TIME: Duration = Duration::from_secs(10);
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(300);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
+/// Returns a builder for a node on a free port, which joins `seed`.
+pub(super) fn node(name: &str, seed: Option<&Node>) -> Builder {
+    Node::bind("127.0.0.1:0").name(name).seeds(seed.map(|seed| seed.local_addr().to_string()))
+}
+
+/// Starts a node on its own thread, so that it competes for the CPU like a separate process. Returns it with its runtime, which
+/// runs until the process exits.
+pub(super) async fn start_on_thread(node: Builder) -> Result<(Node, Handle)> {
+    let runtime = super::runtime()?;
+    let handle = runtime.handle().clone();
+    std::thread::Builder::new().spawn(move || runtime.block_on(std::future::pending::<()>()))?;
+    let node = handle.spawn(async { node.start().await }).await?.context("cannot start a node")?;
+    Ok((node, handle))
+}
+
+/// Waits until each of `nodes` has all of them as live members.
+pub(super) async fn converge(nodes: &[Node]) -> Result<()> {
+    let all = async {
+        for node in nodes {
+            while node.handle().inspect(|full| full.swim().members().filter(|member| member.is_live()).count()).await?
+                < nodes.len()
+            {
+                sleep(POLL_INTERVAL).await;
+            }
+        }
+        Ok(())
+    };
+    timeout(CONVERGENCE_TIMEOUT, all).await.with_context(|| format!("the cluster of {} members did not converge", nodes.len()))?
+}
+
+/// A cluster whose nodes share the current runtime, and whose events are counted.
 pub(super) struct Loopback {
     pub(super) nodes: Vec<Node>,
     pub(super) tally: Arc<Tally>,
@@ -34,7 +68,7 @@ impl Loopback {
         let (tally, mut nodes) = (Tally::new(), Vec::new());
         for (i, offset) in offsets.into_iter().enumerate() {
             sleep_until(begin + offset).await;
-            let node = configure(Node::bind("127.0.0.1:0").name(format!("node-{i:03}")));
+            let node = configure(node(&super::name(i), None));
             let node = node.start().await.context("cannot start a node")?;
             tokio::spawn(Arc::clone(&tally).listen(node.events()));
             nodes.push(node);

@@ -66,7 +66,7 @@ async fn trial(target: &str, endpoints: usize) -> Result<(Duration, u64)> {
     let workspace = Workspace::new()?;
     let (reader, writer) = std::io::pipe()?;
     let start = Instant::now();
-    let mut command = workspace.command(&std::env::current_exe().context("cannot locate the current executable")?);
+    let mut command = workspace.bruit()?;
     let child = Child::start(command.args(["observe", target, "--cluster", "bench", "-o", "json"]).stdout(writer))?;
     // The command holds the writing end, which would hide an early exit.
     drop(command);

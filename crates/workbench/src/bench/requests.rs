@@ -4,10 +4,10 @@
 
 mod servers;
 
-use super::child::{self, interruptible};
+use super::child::interruptible;
 use super::client::{ApiClient, serve};
 use super::comparison::{Comparison, Peer};
-use super::percentile;
+use super::{percentile, step};
 use crate::cli::{Format, RequestsOptions};
 use crate::output::{self, progress};
 use anyhow::{Context, Result};
@@ -53,23 +53,19 @@ pub(crate) fn requests(options: &RequestsOptions, format: Format) -> Result<Exit
 }
 
 async fn measure(options: &RequestsOptions, puts: &mut Comparison, forwarding: &mut Comparison, bar: &ProgressBar) -> Result<()> {
-    let step = |name: &'static str| {
-        bar.set_message(name);
-        bar.inc(1);
-    };
     let large = Bytes::from(vec![b'x'; LARGE_RESPONSE_SIZE]);
     let upstream = serve(Router::new().route("/large", get(async move || large)).fallback(async || SMALL_RESPONSE)).await?;
     for _ in 0..options.trials {
-        step("bruit: put");
+        step(bar, "bruit: put");
         puts.ours.push(put(&Servers::agents().await?, servers::bruit_put, options.span).await?);
         if let Some(etcd) = &puts.peer {
-            step("etcd: put");
+            step(bar, "etcd: put");
             puts.theirs.push(put(&Servers::etcd(&etcd.program).await?, servers::etcd_put, options.span).await?);
         }
-        step("bruit: forward");
+        step(bar, "bruit: forward");
         forwarding.ours.push(forward(&Servers::forwarder(upstream).await?, options.span).await?);
         if let Some(nginx) = &forwarding.peer {
-            step("nginx: forward");
+            step(bar, "nginx: forward");
             forwarding.theirs.push(forward(&Servers::nginx(&nginx.program, upstream).await?, options.span).await?);
         }
     }
@@ -100,12 +96,13 @@ struct Load<'a> {
 impl Load<'_> {
     /// Sends requests from concurrent clients in a closed loop. Records their latency, and the CPU time of all servers.
     async fn run(&mut self, name: &str, clients: usize, request: fn(u64) -> Request) -> Result<()> {
-        let (cpu_before, end) = (child::cpu(&self.servers.processes)?, Instant::now() + self.span);
+        let cpu_before = self.servers.processes.cpu()?;
+        let end = Instant::now() + self.span;
         // Each client of each measurement numbers its requests in its own range.
         let first = |client| ((clients + client) as u64) << 32;
         let all = (0..clients).map(|client| run_client(self.servers.address, first(client), request, end));
         let mut latencies = try_join_all(all).await.with_context(|| format!("cannot measure {name}"))?.concat();
-        let cpu = child::cpu(&self.servers.processes)? - cpu_before;
+        let cpu = self.servers.processes.cpu()? - cpu_before;
         self.sample.record(&format!("{name}_p50_us"), percentile(&mut latencies, 50));
         self.sample.record(&format!("{name}_p99_us"), percentile(&mut latencies, 99));
         self.sample.record(&format!("{name}_cpu_us"), cpu.as_micros() as f64 / latencies.len() as f64);

@@ -36,8 +36,7 @@ struct Report {
 /// Runs `bench ring`. Exits 1 if a bound is exceeded.
 pub(crate) fn ring(options: &RingBenchOptions, format: Format) -> Result<ExitCode> {
     let (computed_ms_100, computed_ms_1000) = (cpu_ms_per_join(100)?, cpu_ms_per_join(1000)?);
-    let [forwarded_us, fixed_us] =
-        tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(forward::medians())?;
+    let [forwarded_us, fixed_us] = super::runtime()?.block_on(forward::medians())?;
     let bar = progress(2 * u64::from(options.trials), "switches");
     let switched = |loss_ppm| {
         let options = Options { nodes: options.nodes, switches: options.trials, loss_ppm, seed: options.seed };

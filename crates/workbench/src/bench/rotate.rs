@@ -2,7 +2,8 @@
 
 use super::bound::Bound;
 use super::child::{Child, Workspace, free_address, interruptible};
-use super::client::ApiClient;
+use super::name;
+use super::processes::Processes;
 use crate::cli::{Format, RotateBenchOptions};
 use crate::output;
 use anyhow::{Context, Result, ensure};
@@ -58,10 +59,9 @@ pub(super) fn rotate(options: &RotateBenchOptions, format: Format) -> Result<Exi
 }
 
 async fn measure(options: &RotateBenchOptions) -> Result<Figures> {
-    let workspace = Workspace::new()?;
-    let names: Vec<String> = (0..options.agents).map(|index| format!("node-{index:03}")).collect();
-    let _agents = start(&workspace, &names, &options.profile).await?;
-    let cluster = Cluster { workspace: &workspace, names: &names };
+    let names: Vec<String> = (0..options.agents.into()).map(name).collect();
+    let agents = start(&names, &options.profile).await?;
+    let cluster = Cluster { workspace: &agents.workspace, names: &names };
     let (delivered, suspicions) = (cluster.total(DELIVERED).await?, cluster.total(SUSPICIONS).await?);
 
     let ((stop, stopped), load_start) = (watch::channel(false), Instant::now());
@@ -93,21 +93,26 @@ async fn measure(options: &RotateBenchOptions) -> Result<Figures> {
 }
 
 /// Starts the agents, and waits until each is ready and has the key ids of all.
-async fn start(workspace: &Workspace, names: &[String], profile: &str) -> Result<Vec<Child>> {
-    let (cluster, mut agents, mut seed) = (Cluster { workspace, names }, Vec::new(), None);
+async fn start(names: &[String], profile: &str) -> Result<Processes> {
+    let mut agents = Processes::new()?;
+    let mut seed = None;
     for name in names {
         let bind = free_address()?;
-        let mut command = workspace.production_agent(name, bind, seed)?;
-        agents.push(Child::start(command.args(["--profile", profile]).stdout(Stdio::null()).stderr(Stdio::null()))?);
+        let mut command = agents.workspace.production_agent(name, bind, seed)?;
+        command.args(["--profile", profile]);
+        agents.spawn(name, command)?;
         seed.get_or_insert(bind);
     }
-    let start = Instant::now();
-    for name in names {
-        while !cluster.is_formed_at(name).await.unwrap_or(false) {
-            ensure!(start.elapsed() < TIMEOUT, "the agents did not form a cluster within {TIMEOUT:?}");
-            sleep(POLL_INTERVAL).await;
+    let mut formed = 0;
+    let are_all_formed = async |workspace: &Workspace| {
+        let cluster = Cluster { workspace, names };
+        while formed < names.len() && cluster.is_formed_at(&names[formed]).await.unwrap_or(false) {
+            formed += 1;
         }
-    }
+        Ok((formed == names.len()).then_some(()))
+    };
+    let outcome = agents.until(TIMEOUT, |_| POLL_INTERVAL, are_all_formed).await?;
+    outcome.with_context(|| format!("the agents did not form a cluster within {TIMEOUT:?}"))?;
     Ok(agents)
 }
 
@@ -117,12 +122,8 @@ struct Cluster<'a> {
 }
 
 impl Cluster<'_> {
-    async fn api(&self, name: &str) -> Result<ApiClient> {
-        ApiClient::connect(&self.workspace.socket(name)).await
-    }
-
     async fn is_formed_at(&self, name: &str) -> Result<bool> {
-        let mut api = self.api(name).await?;
+        let mut api = self.workspace.api(name).await?;
         api.get("/readyz").await?;
         let members: Vec<Value> = serde_json::from_slice(&api.get("/v1/keys/members").await?)?;
         Ok(members.iter().filter(|member| member["status"] == "alive" && member["stored"] == true).count() == self.names.len())
@@ -132,7 +133,7 @@ impl Cluster<'_> {
     async fn total(&self, metric: &str) -> Result<u64> {
         let mut total = 0;
         for name in self.names {
-            let page = self.api(name).await?.get("/metrics").await?;
+            let page = self.workspace.api(name).await?.get("/metrics").await?;
             let value =
                 std::str::from_utf8(&page)?.lines().find_map(|line| line.strip_prefix(metric)?.trim().parse::<u64>().ok());
             total += value.with_context(|| format!("{name} has no metric {metric}"))?;
@@ -150,14 +151,14 @@ impl Cluster<'_> {
                 _ = stopped.changed() => return Ok(sent),
                 _ = ticks.tick() => {}
             }
-            self.api(&self.names[usize::from(index)]).await?.post("/v1/events", &json!({ "name": "bench" })).await?;
+            self.workspace.api(&self.names[usize::from(index)]).await?.post("/v1/events", &json!({ "name": "bench" })).await?;
             sent += 1;
         }
     }
 
     /// Runs `bruit keys rotate`, and returns how long it took.
     async fn rotate(&self) -> Result<Duration> {
-        let mut command = self.workspace.command(&std::env::current_exe()?);
+        let mut command = self.workspace.bruit()?;
         command.args(["keys", "rotate", "--out", "new.key"]).env("BRUIT_AGENT", self.workspace.socket(&self.names[0]));
         let (start, mut child) = (Instant::now(), Child::start(command.stdout(Stdio::null()))?);
         loop {
@@ -173,7 +174,7 @@ impl Cluster<'_> {
     async fn count_with_other_keys(&self) -> Result<usize> {
         let (new, mut count) = (bruit::read_keys(self.workspace.path().join("new.key"))?.primary_id().to_string(), 0);
         for name in self.names {
-            let used: Value = serde_json::from_slice(&self.api(name).await?.get("/v1/keys").await?)?;
+            let used: Value = serde_json::from_slice(&self.workspace.api(name).await?.get("/v1/keys").await?)?;
             count += usize::from(used["keys"] != json!([new]));
         }
         Ok(count)

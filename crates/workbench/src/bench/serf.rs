@@ -6,13 +6,12 @@ pub(super) mod cluster;
 mod meter;
 pub(super) mod system;
 
-use super::child::{self, find_program, interruptible};
+use super::child::find_program;
 use super::comparison::{Comparison, Peer};
 use super::percentile;
 use crate::cli::{Format, SerfOptions};
 use crate::output::{self, progress};
 use anyhow::{Context, Result};
-use bruit_daemon::process;
 use bruit_lab::bench::Sample;
 use cluster::Cluster;
 use indicatif::ProgressBar;
@@ -33,17 +32,7 @@ pub(crate) fn serf(options: &SerfOptions, format: Format) -> Result<ExitCode> {
     isolate(options.isolated);
     let mut comparison = Comparison::with(Peer::find("serf", "serf", "version")?);
     let bar = progress(STEPS * comparison.systems() * u64::from(options.trials), "steps");
-    let outcome = interruptible(async {
-        for _ in 0..options.trials {
-            comparison.ours.push(trial(System::Bruit, options, &bar).await?);
-            if let Some(serf) = &comparison.peer {
-                comparison.theirs.push(trial(System::serf(&serf.program)?, options, &bar).await?);
-            }
-        }
-        Ok(())
-    });
-    bar.finish_and_clear();
-    outcome?;
+    comparison.measure(options.trials, &bar, async |serf| trial(System::new(serf)?, options, &bar).await)?;
     print_report(&comparison, options.nodes, options.trials, options.isolated, format);
     Ok(ExitCode::SUCCESS)
 }
@@ -61,13 +50,12 @@ pub(super) fn print_report(comparison: &Comparison, nodes: u16, trials: u32, is_
     }
 }
 
-/// Prepares this process to run a cluster. Unless it `is_isolated`, it restarts in a network namespace if it can.
+/// Restarts this process in a network namespace if it can, unless it already `is_isolated`.
 pub(super) fn isolate(is_isolated: bool) {
     if !is_isolated {
         let error = restart_isolated();
         eprintln!("bruit: warning: no private network namespace, so the traffic of other programs is counted too: {error:#}");
     }
-    bruit_http::raise_descriptors();
 }
 
 /// Replaces this process with the same command in a new network namespace. Returns only if that is not possible.
@@ -90,30 +78,23 @@ fn restart_isolated() -> anyhow::Error {
 
 async fn trial(system: System, options: &SerfOptions, bar: &ProgressBar) -> Result<Sample> {
     let name = system.name();
-    let step = |step: &str| {
-        bar.set_message(format!("{name}: {step}"));
-        bar.inc(1);
-    };
+    let step = |step: &str| super::step(bar, format!("{name}: {step}"));
     let mut trial = Trial { cluster: Cluster::new(system)?, sample: Sample::default() };
-    let steps = async {
-        step("cold start");
-        trial.cluster.grow(1).await?;
-        let start = trial.join(options.nodes - 1).await?;
-        step("idle");
-        let idle = trial.idle(options.idle).await?;
-        trial.record_join("start", start, &idle);
-        step("joiner");
-        let joiner = trial.join(1).await?;
-        trial.record_join("joiner", joiner, &idle);
-        step("events");
-        trial.events(options.events, &idle).await?;
-        // The crash comes last, because attempts to reach a dead member add to the idle rate.
-        step("crash");
-        let detected = trial.cluster.kill_one().await?;
-        trial.sample.record("killed_process_ms", detected);
-        anyhow::Ok(())
-    };
-    steps.await.with_context(|| format!("cannot measure {name}"))?;
+    step("cold start");
+    trial.cluster.grow(1).await?;
+    let start = trial.join(options.nodes - 1).await?;
+    step("idle");
+    let idle = trial.idle(options.idle).await?;
+    trial.record_join("start", start, &idle);
+    step("joiner");
+    let joiner = trial.join(1).await?;
+    trial.record_join("joiner", joiner, &idle);
+    step("events");
+    trial.events(options.events, &idle).await?;
+    // The crash comes last, because attempts to reach a dead member add to the idle rate.
+    step("crash");
+    let detected = trial.cluster.kill_one().await?;
+    trial.sample.record("killed_process_ms", detected);
     trial.sample.record("false_deaths", trial.cluster.false_deaths().into());
     Ok(trial.sample)
 }
@@ -140,15 +121,16 @@ impl Trial {
 
     async fn idle(&mut self, span: Duration) -> Result<Usage> {
         let Cluster { meter, agents, .. } = &mut self.cluster;
-        let (before, cpu_before) = (meter.read()?, child::cpu(agents)?);
+        let before = meter.read()?;
+        let cpu_before = agents.cpu()?;
         meter.sleep(span).await?;
-        let (idle, cpu) = (meter.read()?.since(&before), child::cpu(agents)? - cpu_before);
+        let idle = meter.read()?.since(&before);
+        let cpu = agents.cpu()? - cpu_before;
         let node_seconds = idle.seconds * agents.len() as f64;
-        let memory: f64 = agents.iter().map(|agent| process::proportional_mib(agent.id())).sum::<Result<f64>>()?;
         self.sample.record("idle_bytes_per_node_s", idle.bytes / node_seconds);
         self.sample.record("idle_packets_per_node_s", idle.packets / node_seconds);
         self.sample.record("idle_cpu_us_per_node_s", cpu.as_micros() as f64 / node_seconds);
-        self.sample.record("idle_pss_mib_per_node", memory / agents.len() as f64);
+        self.sample.record("idle_pss_mib_per_node", agents.mean_memory_mib()?);
         Ok(idle)
     }
 

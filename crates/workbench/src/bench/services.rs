@@ -5,7 +5,7 @@
 mod cluster;
 mod resolver;
 
-use super::child::{find_program, interruptible};
+use super::child::find_program;
 use super::comparison::{Comparison, Peer};
 use super::percentile;
 use super::serf::{isolate, milliseconds, print_report};
@@ -43,17 +43,7 @@ pub(super) fn services(options: &ServicesBenchOptions, format: Format) -> Result
     isolate(options.isolated);
     let mut comparison = Comparison::with(find_consul(options.consul.as_deref())?);
     let bar = progress(STEPS * comparison.systems() * u64::from(options.trials), "steps");
-    let outcome = interruptible(async {
-        for _ in 0..options.trials {
-            comparison.ours.push(trial(None, options, &bar).await.context("cannot measure bruit")?);
-            if let Some(consul) = &comparison.peer {
-                comparison.theirs.push(trial(Some(&consul.program), options, &bar).await.context("cannot measure consul")?);
-            }
-        }
-        Ok(())
-    });
-    bar.finish_and_clear();
-    outcome?;
+    comparison.measure(options.trials, &bar, async |consul| trial(consul, options, &bar).await)?;
     print_report(&comparison, options.nodes, options.trials, options.isolated, format);
     if format == Format::Text && comparison.peer.is_some() {
         println!("The queried Consul agent is a client with stale reads. The seed is Consul's only server.");
@@ -75,10 +65,7 @@ fn find_consul(given: Option<&Path>) -> Result<Option<Peer>> {
 
 /// Measures Consul if its executable is given, and otherwise bruit.
 async fn trial(consul: Option<&Path>, options: &ServicesBenchOptions, bar: &ProgressBar) -> Result<Sample> {
-    let step = |step: &str| {
-        bar.set_message(format!("{}: {step}", if consul.is_some() { "consul" } else { "bruit" }));
-        bar.inc(1);
-    };
+    let step = |step: &str| super::step(bar, format!("{}: {step}", if consul.is_some() { "consul" } else { "bruit" }));
     let mut sample = Sample::default();
     step("start");
     let mut cluster = Cluster::start(consul, options.nodes.into()).await?;
@@ -104,9 +91,8 @@ async fn throughput(cluster: &Cluster, span: Duration, sample: &mut Sample) -> R
         let resolver = Resolver::new(cluster.dns_address(agent), &cluster.service_name(SERVICE))?;
         sample.record(figure, resolver.throughput(PROVIDERS.len(), span).await?);
     }
-    let total: f64 = cluster.all().map(|agent| process::proportional_mib(cluster.agent(agent).id())).sum::<Result<f64>>()?;
-    sample.record("queried_agent_rss_mib", process::memory_mib(cluster.agent(QUERIED).id())?.0);
-    sample.record("pss_mib_per_node", total / cluster.all().len() as f64);
+    sample.record("queried_agent_rss_mib", process::memory_mib(cluster.agents.id(QUERIED))?.0);
+    sample.record("pss_mib_per_node", cluster.agents.mean_memory_mib()?);
     Ok(())
 }
 
@@ -139,7 +125,7 @@ async fn crashes(cluster: &mut Cluster, sample: &mut Sample) -> Result<()> {
         [("silent_host_ms", Signal::STOP), ("killed_process_ms", Signal::KILL)].into_iter().zip(PROVIDERS)
     {
         let start = Instant::now();
-        cluster.crash(victim, signal)?;
+        cluster.agents.crash(victim, signal)?;
         let end = cluster.until_listed(QUERIED..QUERIED + 1, SERVICE, victim + 1..PROVIDERS.end).await?;
         sample.record(figure, milliseconds(start, end));
     }
@@ -157,8 +143,8 @@ async fn lookups(consul: Option<&Path>, options: &ServicesBenchOptions, sample: 
         let resolver = Resolver::new(cluster.dns_address(QUERIED), &cluster.service_name(SERVICE))?;
         sample.record(&figure, resolver.median_latency_us(1, options.span).await?);
     }
-    sample.record("large_catalog_rss_mib", process::memory_mib(cluster.agent(QUERIED).id())?.0);
-    sample.record("large_catalog_seed_rss_mib", process::memory_mib(cluster.agent(SEED).id())?.0);
+    sample.record("large_catalog_rss_mib", process::memory_mib(cluster.agents.id(QUERIED))?.0);
+    sample.record("large_catalog_seed_rss_mib", process::memory_mib(cluster.agents.id(SEED))?.0);
     cluster.stop().await;
     Ok(())
 }

@@ -43,10 +43,8 @@ pub(crate) fn stack(options: &StackOptions, format: Format) -> ExitCode {
     let (links, values) = (links(&options.network), options.values.clone());
     let threads = output::threads().min(clusters_that_fit(nodes));
     let bar = progress(stack::STEPS * u64::from(trials), "steps");
-    let summary = stack::measure(&stack::Options { nodes, trials, seed, links, values, events, threads }, &|step| {
-        bar.set_message(step);
-        bar.inc(1);
-    });
+    let summary =
+        stack::measure(&stack::Options { nodes, trials, seed, links, values, events, threads }, &|name| super::step(&bar, name));
     bar.finish_and_clear();
     match format {
         Format::Json => output::json(&json!({ "nodes": nodes, "trials": trials, "figures": summary })),

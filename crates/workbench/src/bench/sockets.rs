@@ -1,6 +1,7 @@
 //! `bruit bench cluster` on loopback sockets in one process: join, idle traffic, an event, a delta sync and a crash.
 
 use super::loopback::{Loopback, SETTLE_TIME};
+use super::step;
 use crate::cli::ClusterOptions;
 use crate::output::progress;
 use anyhow::Result;
@@ -32,7 +33,7 @@ pub(super) fn measure(options: &ClusterOptions) -> Result<Figures> {
     let mut trials = Vec::new();
     for i in 0..options.trials {
         // A new runtime ensures that no task of the previous trial survives.
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let runtime = super::runtime()?;
         trials.push(runtime.block_on(trial(options, options.seed + u64::from(i), &bar))?);
     }
     bar.finish_and_clear();
@@ -40,24 +41,20 @@ pub(super) fn measure(options: &ClusterOptions) -> Result<Figures> {
 }
 
 async fn trial(options: &ClusterOptions, seed: u64, bar: &ProgressBar) -> Result<Trial> {
-    let step = |name: &'static str| {
-        bar.set_message(name);
-        bar.inc(1);
-    };
-    step("start");
+    step(bar, "start");
     let mut bench = Bench::start(options, Rng::seeded(seed)).await?;
     let mut trial = Trial { join_bytes_floor: bench.min_join_bytes().await?, ..Trial::default() };
-    step("join");
+    step(bar, "join");
     bench.join(&mut trial).await;
-    step("idle");
+    step(bar, "idle");
     bench.idle(&mut trial).await?;
-    step("event");
+    step(bar, "event");
     bench.event(&mut trial).await?;
-    step("covered");
+    step(bar, "covered");
     bench.covered(&mut trial).await?;
-    step("delta");
+    step(bar, "delta");
     bench.delta(&mut trial).await?;
-    step("crash");
+    step(bar, "crash");
     bench.crash(&mut trial).await;
     trial.false_deaths = bench.cluster.tally.counts().false_deaths as f64;
     Ok(trial)

@@ -50,10 +50,7 @@ fn in_simulator(options: &StateOptions, alone: Vec<u32>) -> Figures {
         StateDetector::Swim => beside::STEPS + 1 + alone.len() as u64,
     };
     let bar = progress(steps * u64::from(trials), "steps");
-    let step = |step| {
-        bar.set_message(step);
-        bar.inc(1);
-    };
+    let step = |name| super::step(&bar, name);
     let options = Options { nodes, trials, seed, threads: output::threads(), alone };
     let figures = match detector {
         StateDetector::Phi => lab::measure(&options, &step),

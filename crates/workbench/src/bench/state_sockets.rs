@@ -70,7 +70,7 @@ fn trials(options: &StateOptions, config: Option<&StateConfig>, bar: &ProgressBa
     let mut samples = Measured::default();
     for i in 0..options.trials {
         // A new runtime ensures that no task of the previous trial survives.
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let runtime = super::runtime()?;
         let rng = Rng::seeded(options.seed + u64::from(i));
         runtime.block_on(trial(options.nodes, config, rng, &mut samples))?;
         bar.inc(1);

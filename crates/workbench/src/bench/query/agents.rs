@@ -3,13 +3,12 @@
 //! A query is timed from connecting to the asking agent until the last answer arrives. Serf's client also waits for the query's
 //! timeout, which is not counted.
 
-use crate::bench::child::{Child, interruptible};
-use crate::bench::client::ApiClient;
+use crate::bench::child::Child;
 use crate::bench::comparison::{Comparison, Peer};
-use crate::bench::percentile;
-use crate::bench::serf::cluster::{Cluster, name};
+use crate::bench::serf::cluster::Cluster;
 use crate::bench::serf::system::{SERF_HANDSHAKE, System};
 use crate::bench::serf::{isolate, milliseconds, print_report};
+use crate::bench::{name, percentile};
 use crate::cli::{Format, QueryBenchOptions};
 use crate::output::progress;
 use anyhow::{Context, Result, ensure};
@@ -42,17 +41,7 @@ pub(crate) fn query(options: &QueryBenchOptions, format: Format) -> Result<ExitC
     isolate(options.isolated);
     let mut comparison = Comparison::with(Peer::find("serf", "serf", "version")?);
     let bar = progress(comparison.systems() * u64::from(options.trials) * u64::from(options.queries), "queries");
-    let outcome = interruptible(async {
-        for _ in 0..options.trials {
-            comparison.ours.push(trial(System::Bruit, options, &bar).await.context("cannot measure bruit")?);
-            if let Some(serf) = &comparison.peer {
-                comparison.theirs.push(trial(System::serf(&serf.program)?, options, &bar).await.context("cannot measure serf")?);
-            }
-        }
-        Ok(())
-    });
-    bar.finish_and_clear();
-    outcome?;
+    comparison.measure(options.trials, &bar, async |serf| trial(System::new(serf)?, options, &bar).await)?;
     print_report(&comparison, options.nodes, options.trials, options.isolated, format);
     Ok(ExitCode::SUCCESS)
 }
@@ -91,8 +80,8 @@ async fn start(cluster: &mut Cluster, nodes: u16) -> Result<Vec<Child>> {
         ensure!(cluster.grow(agents).await?.is_finite(), "the agents did not form a cluster");
     }
     let handler = |index| {
-        let mut command = cluster.workspace.command(&std::env::current_exe()?);
-        command.env("BRUIT_AGENT", cluster.workspace.socket(&name(index)));
+        let mut command = cluster.agents.workspace.bruit()?;
+        command.env("BRUIT_AGENT", cluster.agents.workspace.socket(&name(index)));
         command.args(["handle", "query:bench", "--", "/bin/sh", "-c", SCRIPT]);
         Child::start(command.stdout(Stdio::null()).stderr(Stdio::null()))
     };
@@ -104,7 +93,7 @@ async fn ask(cluster: &Cluster) -> Result<Answers> {
         return timeout(TIMEOUT, ask_serf(rpc, cluster.agents.len())).await.context("the agent did not end the query")?;
     }
     let start = Instant::now();
-    let mut api = ApiClient::connect(&cluster.workspace.socket(&name(0))).await?;
+    let mut api = cluster.agents.workspace.api(&name(0)).await?;
     // The response ends with the last answer.
     let response = api.post("/v1/queries", &json!({ "name": "bench" })).await?;
     Ok(Answers { last_ms: milliseconds(start, Instant::now()), count: occurrences(&response, ANSWER) })

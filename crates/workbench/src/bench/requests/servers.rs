@@ -1,25 +1,22 @@
 //! Starts the servers that `bench requests` compares.
 
 use super::Request;
-use crate::bench::child::{Child, Workspace, free_address};
+use crate::bench::child::free_address;
 use crate::bench::client::ApiClient;
-use anyhow::{Context, Result, bail, ensure};
+use crate::bench::processes::Processes;
+use anyhow::{Context, Result, bail};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use hyper::body::Bytes;
 use serde_json::{Value, json};
-use std::fs::File;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
-use tokio::time::{Instant, sleep, timeout_at};
 
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 const MEMBERS: usize = 3;
 const VALUE: &[u8] = &[b'x'; 100];
-/// The file in the workspace to which all servers log.
-const LOG_FILE: &str = "log";
 
 /// Returns a key of 24 bytes.
 fn key(number: u64) -> String {
@@ -38,26 +35,28 @@ pub(super) fn etcd_put(number: u64) -> Request {
 
 /// The processes of one system, ready for requests.
 pub(super) struct Servers {
-    pub(super) processes: Vec<Child>,
+    pub(super) processes: Processes,
     /// The address to which clients connect.
     pub(super) address: SocketAddr,
-    workspace: Workspace,
 }
 
 impl Servers {
     fn new() -> Result<Servers> {
-        Ok(Servers { processes: Vec::new(), address: free_address()?, workspace: Workspace::new()? })
+        Ok(Servers { processes: Processes::new()?, address: free_address()? })
     }
 
     /// Starts three encrypted and persistent agents.
     pub(super) async fn agents() -> Result<Servers> {
-        let (mut servers, seed) = (Servers::new()?, free_address()?);
-        let mut first = servers.workspace.production_agent("n0", seed, None)?;
-        servers.start(first.arg(format!("--http={}", servers.address)))?;
+        let mut servers = Servers::new()?;
+        let seed = free_address()?;
+        let mut first = servers.processes.workspace.production_agent("n0", seed, None)?;
+        first.arg(format!("--http={}", servers.address));
+        servers.processes.spawn("n0", first)?;
         servers.wait_for(servers.address, ("GET", "/readyz".into(), Bytes::new())).await?;
         for member in 1..MEMBERS {
-            let mut command = servers.workspace.production_agent(&format!("n{member}"), free_address()?, Some(seed))?;
-            servers.start(&mut command)?;
+            let name = format!("n{member}");
+            let command = servers.processes.workspace.production_agent(&name, free_address()?, Some(seed))?;
+            servers.processes.spawn(&name, command)?;
         }
         servers.wait_for(servers.address, ("PUT", format!("/v1/kv/ready?ack={MEMBERS}"), VALUE.into())).await?;
         Ok(servers)
@@ -71,10 +70,11 @@ impl Servers {
         let cluster = members.iter().map(|(name, peer, _)| format!("{name}=http://{peer}")).collect::<Vec<_>>().join(",");
         for (name, peer, client) in &members {
             let (peer, client) = (format!("http://{peer}"), format!("http://{client}"));
-            let mut command = servers.workspace.command(program);
+            let mut command = servers.processes.workspace.command(program);
             command.args(["--name", name, "--data-dir", name, "--initial-cluster", &cluster]);
             command.args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer]);
-            servers.start(command.args(["--listen-client-urls", &client, "--advertise-client-urls", &client]))?;
+            command.args(["--listen-client-urls", &client, "--advertise-client-urls", &client]);
+            servers.processes.spawn(name, command)?;
         }
         for (_, _, client) in members {
             servers.wait_for(client, etcd_put(0)).await?;
@@ -90,16 +90,15 @@ impl Servers {
 
     /// Starts an agent that owns the whole ring, and so forwards every request to `upstream`.
     pub(super) async fn forwarder(upstream: SocketAddr) -> Result<Servers> {
-        let mut servers = Servers::new()?;
-        let mut command = servers.workspace.production_agent("proxy", free_address()?, None)?;
+        let servers = Servers::new()?;
+        let mut command = servers.processes.workspace.production_agent("proxy", free_address()?, None)?;
         command.args(["--ring=ready", &format!("--forward={}", servers.address), &format!("--upstream={upstream}")]);
-        servers.start_proxy(&mut command).await?;
-        Ok(servers)
+        servers.with_proxy(command).await
     }
 
     /// Starts nginx as one process that keeps its connections to `upstream` and, like the forwarder, streams responses.
     pub(super) async fn nginx(program: &Path, upstream: SocketAddr) -> Result<Servers> {
-        let mut servers = Servers::new()?;
+        let servers = Servers::new()?;
         let temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map(|kind| format!("{kind}_temp_path .;")).concat();
         let config = format!(
             "daemon off; master_process off; pid nginx.pid; error_log stderr; events {{}}
@@ -116,39 +115,24 @@ impl Servers {
             }}",
             listen = servers.address
         );
-        std::fs::write(servers.workspace.path().join("nginx.conf"), config)?;
-        let mut command = servers.workspace.command(program);
-        command.arg("-p").arg(servers.workspace.path()).args(["-e", "stderr", "-c", "nginx.conf"]);
-        servers.start_proxy(&mut command).await?;
-        Ok(servers)
+        std::fs::write(servers.processes.workspace.path().join("nginx.conf"), config)?;
+        let mut command = servers.processes.workspace.command(program);
+        command.arg("-p").arg(servers.processes.workspace.path()).args(["-e", "stderr", "-c", "nginx.conf"]);
+        servers.with_proxy(command).await
     }
 
-    async fn start_proxy(&mut self, command: &mut Command) -> Result<()> {
-        self.start(command)?;
-        self.wait_for(self.address, ("GET", "/".into(), Bytes::new())).await.map(drop)
-    }
-
-    fn start(&mut self, command: &mut Command) -> Result<()> {
-        let log = File::options().create(true).append(true).open(self.workspace.path().join(LOG_FILE))?;
-        self.processes.push(Child::start(command.stdout(log.try_clone()?).stderr(log))?);
-        Ok(())
+    async fn with_proxy(mut self, command: Command) -> Result<Servers> {
+        self.processes.spawn("the proxy", command)?;
+        self.wait_for(self.address, ("GET", "/".into(), Bytes::new())).await?;
+        Ok(self)
     }
 
     /// Repeats a request until it succeeds, and returns the response.
     async fn wait_for(&mut self, address: SocketAddr, (method, path, body): Request) -> Result<Bytes> {
-        let end = Instant::now() + START_TIMEOUT;
-        loop {
-            let attempt = async { ApiClient::connect_tcp(address).await?.send(method, &path, body.clone()).await };
-            let error = match timeout_at(end, attempt).await.unwrap_or_else(|elapsed| Err(elapsed.into())) {
-                Ok(response) => return Ok(response),
-                Err(error) => error,
-            };
-            if let Some(status) = self.processes.iter_mut().find_map(Child::exit_status) {
-                let log = std::fs::read_to_string(self.workspace.path().join(LOG_FILE)).unwrap_or_default();
-                bail!("a server ended with {status}; the last log line was: {}", log.lines().last().unwrap_or_default());
-            }
-            ensure!(Instant::now() < end, "a server was not ready within {START_TIMEOUT:?}: {error:#}");
-            sleep(RETRY_INTERVAL).await;
-        }
+        let request = async || ApiClient::connect_tcp(address).await?.send(method, &path, body.clone()).await;
+        let mut last_error = String::from("no response");
+        let attempt = async |_: &_| Ok(request().await.inspect_err(|error| last_error = format!("{error:#}")).ok());
+        let response = self.processes.until(START_TIMEOUT, |_| RETRY_INTERVAL, attempt).await?;
+        response.with_context(|| format!("a server was not ready within {START_TIMEOUT:?}: {last_error}"))
     }
 }

@@ -3,10 +3,12 @@
 use super::meter::{Meter, SAMPLE_INTERVAL, Usage};
 use super::milliseconds;
 use super::system::{Logged, System};
-use crate::bench::child::{Child, Workspace, free_address};
-use anyhow::{Result, bail, ensure};
+use crate::bench::child::free_address;
+use crate::bench::name;
+use crate::bench::processes::Processes;
+use anyhow::{Result, ensure};
+use rustix::process::Signal;
 use std::collections::BTreeSet;
-use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -22,6 +24,7 @@ const IDLE_WINDOW: Duration = Duration::from_secs(3);
 const IDLE_PACKETS_PER_S: f64 = 3.0;
 
 /// What one agent has logged.
+#[derive(Default)]
 struct View {
     is_started: bool,
     /// The other members that it considers alive.
@@ -29,53 +32,37 @@ struct View {
     events: u32,
     deaths: Vec<String>,
     /// The time at which one of the fields above last changed.
-    changed: Instant,
-    last_line: String,
+    changed: Option<Instant>,
 }
 
-#[derive(Clone)]
+#[derive(Clone, Default)]
 struct SharedView(Arc<Mutex<View>>);
 
 impl SharedView {
-    fn new() -> SharedView {
-        let (members, deaths, last_line) = Default::default();
-        SharedView(Arc::new(Mutex::new(View {
-            is_started: false,
-            members,
-            events: 0,
-            deaths,
-            changed: Instant::now(),
-            last_line,
-        })))
-    }
-
     fn lock(&self) -> MutexGuard<'_, View> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Reads the log of the agent `name` until it ends.
-    fn follow(&self, name: &str, log: impl BufRead, parse: fn(&str) -> Option<Logged<'_>>) {
-        for line in log.lines().map_while(Result::ok) {
-            let (now, mut view) = (Instant::now(), self.lock());
-            let logged = parse(&line);
-            view.changed = if logged.is_some() { now } else { view.changed };
-            match logged {
-                Some(Logged::Started) => view.is_started = true,
-                Some(Logged::Up(member)) if member != name => _ = view.members.insert(member.into()),
-                Some(Logged::Dead(member)) => {
-                    view.members.remove(member);
-                    view.deaths.push(member.into());
-                }
-                Some(Logged::Event) => view.events += 1,
-                _ => {}
+    /// Records what the agent `name` has just logged.
+    fn record(&self, name: &str, logged: Logged<'_>) {
+        let now = Instant::now();
+        let mut view = self.lock();
+        view.changed = Some(now);
+        match logged {
+            Logged::Started => view.is_started = true,
+            Logged::Up(member) if member == name => {}
+            Logged::Up(member) => _ = view.members.insert(member.into()),
+            Logged::Dead(member) => {
+                view.members.remove(member);
+                view.deaths.push(member.into());
             }
-            view.last_line = line;
+            Logged::Event => view.events += 1,
         }
     }
 }
 
 pub(crate) struct Cluster {
-    pub(crate) agents: Vec<Child>,
+    pub(crate) agents: Processes,
     /// Additional arguments for the agents that start from now on.
     pub(crate) agent_arguments: Vec<String>,
     pub(crate) meter: Meter,
@@ -84,25 +71,19 @@ pub(crate) struct Cluster {
     seed: Option<SocketAddr>,
     /// The name of the agent that was killed.
     victim: Option<String>,
-    pub(crate) workspace: Workspace,
-}
-
-pub(crate) fn name(index: usize) -> String {
-    format!("node-{index:03}")
 }
 
 impl Cluster {
     pub(crate) fn new(system: System) -> Result<Cluster> {
-        let (agents, views, workspace) = (Vec::new(), Vec::new(), Workspace::new()?);
+        let agents = Processes::new()?;
         Ok(Cluster {
             agents,
             agent_arguments: Vec::new(),
             meter: Meter::new(),
-            views,
+            views: Vec::new(),
             system,
             seed: None,
             victim: None,
-            workspace,
         })
     }
 
@@ -115,19 +96,24 @@ impl Cluster {
     }
 
     fn start_agent(&mut self) -> Result<()> {
-        let (name, bind, (log, writer)) = (name(self.agents.len()), free_address()?, std::io::pipe()?);
-        let mut command = self.system.agent(&self.workspace, &name, bind, self.seed)?;
-        self.agents.push(Child::start(command.args(&self.agent_arguments).stdout(writer.try_clone()?).stderr(writer))?);
+        let name = name(self.agents.len());
+        let bind = free_address()?;
+        let mut command = self.system.agent(&self.agents.workspace, &name, bind, self.seed)?;
+        command.args(&self.agent_arguments);
         self.seed.get_or_insert(bind);
-        let (view, parse) = (SharedView::new(), self.system.log_parser());
+        let view = SharedView::default();
         self.views.push(view.clone());
-        std::thread::Builder::new().spawn(move || view.follow(&name, BufReader::new(log), parse))?;
-        Ok(())
+        let parse = self.system.log_parser();
+        self.agents.spawn_observed(&name.clone(), command, move |line| {
+            if let Some(logged) = parse(line) {
+                view.record(&name, logged);
+            }
+        })
     }
 
     pub(super) async fn log_events(&self) -> Result<()> {
         for index in 0..self.agents.len() {
-            self.system.log_events(&self.workspace, &name(index)).await?;
+            self.system.log_events(&self.agents.workspace, &name(index)).await?;
         }
         Ok(())
     }
@@ -136,14 +122,16 @@ impl Cluster {
     pub(super) async fn broadcast(&mut self) -> Result<f64> {
         self.views.iter().for_each(|view| view.lock().events = 0);
         let start = Instant::now();
-        self.system.send_event(&self.workspace, &name(0)).await?;
+        self.system.send_event(&self.agents.workspace, &name(0)).await?;
         self.until(start, TIMEOUT, &|view| view.events > 0).await
     }
 
     /// Kills the newest agent. Returns the milliseconds until all others have declared it dead.
     pub(super) async fn kill_one(&mut self) -> Result<f64> {
-        let (start, victim) = (Instant::now(), name(self.agents.len() - 1));
-        self.agents.pop();
+        let newest = self.agents.len() - 1;
+        let victim = name(newest);
+        let start = Instant::now();
+        self.agents.crash(newest, Signal::KILL)?;
         self.views.pop();
         self.victim = Some(victim.clone());
         self.until(start, TIMEOUT, &|view| !view.members.contains(&victim)).await
@@ -158,19 +146,13 @@ impl Cluster {
     /// Waits until `is_done` holds for every agent. Returns the milliseconds from `start` to the last relevant log line, or
     /// infinity on timeout.
     async fn until(&mut self, start: Instant, timeout: Duration, is_done: &dyn Fn(&View) -> bool) -> Result<f64> {
-        while start.elapsed() < timeout {
-            self.meter.sleep(SAMPLE_INTERVAL).await?;
-            let done_at = |view: &SharedView| Some(view.lock()).filter(|view| is_done(view)).map(|view| view.changed);
-            if let Some(end) = self.views.iter().try_fold(start, |end, view| Some(end.max(done_at(view)?))) {
-                return Ok(milliseconds(start, end));
-            }
-            for (index, agent) in self.agents.iter_mut().enumerate() {
-                if let Some(status) = agent.exit_status() {
-                    bail!("{} ended with {status}; its last log line was: {}", name(index), self.views[index].lock().last_line);
-                }
-            }
-        }
-        Ok(f64::INFINITY)
+        let done_at = |view: &SharedView| Some(view.lock()).filter(|view| is_done(view))?.changed;
+        let all_done_at = async |_: &_| {
+            self.meter.read()?;
+            Ok(self.views.iter().try_fold(start, |end, view| Some(end.max(done_at(view)?))))
+        };
+        let end = self.agents.until(timeout, |_| SAMPLE_INTERVAL, all_done_at).await?;
+        Ok(end.map_or(f64::INFINITY, |end| milliseconds(start, end)))
     }
 
     /// Waits until traffic is idle. Returns the traffic since the reading `before`.

@@ -1,7 +1,6 @@
 //! What differs between the two systems: their command lines, log formats and APIs.
 
 use crate::bench::child::{Workspace, free_address, random};
-use crate::bench::client::ApiClient;
 use anyhow::Result;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::json;
@@ -35,7 +34,9 @@ pub(super) enum Logged<'a> {
 }
 
 impl System {
-    pub(crate) fn serf(program: &Path) -> Result<System> {
+    /// Returns Serf if its program is given, and otherwise bruit.
+    pub(crate) fn new(serf: Option<&Path>) -> Result<System> {
+        let Some(program) = serf else { return Ok(System::Bruit) };
         Ok(System::Serf { program: program.into(), key: BASE64_STANDARD.encode(random::<32>()?), rpc: free_address()? })
     }
 
@@ -68,7 +69,7 @@ impl System {
     pub(super) async fn log_events(&self, workspace: &Workspace, name: &str) -> Result<()> {
         if let System::Bruit = self {
             let filter = json!({ "filter": "info,bruit::picture::news=debug" }).to_string();
-            ApiClient::connect(&workspace.socket(name)).await?.send("PUT", "/v1/log", filter.into()).await?;
+            workspace.api(name).await?.send("PUT", "/v1/log", filter.into()).await?;
         }
         Ok(())
     }
@@ -77,7 +78,7 @@ impl System {
     pub(super) async fn send_event(&self, workspace: &Workspace, name: &str) -> Result<()> {
         let payload = BASE64_STANDARD.encode(random::<48>()?);
         let System::Serf { rpc, .. } = self else {
-            let mut api = ApiClient::connect(&workspace.socket(name)).await?;
+            let mut api = workspace.api(name).await?;
             return api.post("/v1/events", &json!({ "name": "bench", "payload": payload })).await.map(drop);
         };
         // `serf event` would add its start-up time.

@@ -1,24 +1,22 @@
 //! A cluster of bruit or Consul agents, each on a loopback address of its own.
 
 use super::resolver::Resolver;
-use crate::bench::child::{Child, Workspace, free_address, random};
+use crate::bench::child::{free_address, random};
 use crate::bench::client::ApiClient;
-use crate::bench::serf::cluster::name;
-use anyhow::{Result, bail, ensure};
+use crate::bench::name;
+use crate::bench::processes::Processes;
+use anyhow::{Context, Result};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bruit::Node;
 use bruit::service::{MAX_SERVICES_PER_NODE, Service};
 use futures_util::future::join_all;
-use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
-use std::fs::File;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
-use tokio::time::sleep;
 
 /// The agent through which the others join. In Consul, it is the server.
 pub(super) const SEED: usize = 0;
@@ -39,12 +37,10 @@ struct Ports {
 pub(super) struct Cluster {
     /// The library nodes that hold the services of [`add_other_services`](Cluster::add_other_services).
     fillers: Vec<Node>,
-    agents: Vec<Child>,
-    crashed: BTreeSet<usize>,
+    pub(super) agents: Processes,
     /// Consul's executable and gossip key, or `None` for bruit.
     consul: Option<(PathBuf, String)>,
     ports: Ports,
-    workspace: Workspace,
 }
 
 fn host(agent: usize) -> IpAddr {
@@ -57,10 +53,12 @@ impl Cluster {
         let port = || free_address().map(|address| address.port());
         let ports = Ports { gossip: port()?, dns: port()?, consul_http: port()?, consul_rpc: port()? };
         let key = BASE64_STANDARD.encode(random::<32>()?);
-        let (consul, workspace) = (consul.map(|program| (program.into(), key)), Workspace::new()?);
-        let mut cluster = Cluster { fillers: Vec::new(), agents: Vec::new(), crashed: BTreeSet::new(), consul, ports, workspace };
+        let consul = consul.map(|program| (program.into(), key));
+        let mut cluster = Cluster { fillers: Vec::new(), agents: Processes::new()?, consul, ports };
         for batch in [SEED..SEED + 1, SEED + 1..nodes] {
-            batch.clone().try_for_each(|agent| cluster.spawn(agent))?;
+            for agent in batch.clone() {
+                cluster.agents.spawn(&name(agent), cluster.command(agent)?)?;
+            }
             for agent in batch {
                 // An agent that resolves its own name has joined, and has started its API.
                 let name = format!("{}.node.{}.", name(agent), cluster.domain());
@@ -75,18 +73,12 @@ impl Cluster {
         join_all(self.fillers.iter().map(Node::stop)).await;
     }
 
-    fn spawn(&mut self, agent: usize) -> Result<()> {
-        let log = File::create(self.log_path(agent))?;
-        self.agents.push(Child::start(self.command(agent)?.stdout(log.try_clone()?).stderr(log))?);
-        Ok(())
-    }
-
     /// Returns the command for an encrypted and persistent agent with default timing.
     fn command(&self, agent: usize) -> Result<Command> {
         let Ports { gossip, dns, consul_http, consul_rpc } = self.ports;
         let seed = (agent != SEED).then(|| SocketAddr::new(host(SEED), gossip));
         let Some((program, key)) = &self.consul else {
-            let mut command = self.workspace.production_agent(&name(agent), SocketAddr::new(host(agent), gossip), seed)?;
+            let mut command = self.agents.workspace.production_agent(&name(agent), SocketAddr::new(host(agent), gossip), seed)?;
             command.arg(format!("--dns={}", self.dns_address(agent)));
             return Ok(command);
         };
@@ -98,15 +90,11 @@ impl Cluster {
             // Without TXT records for node metadata, both systems send the same records.
             "dns_config": { "enable_additional_node_meta_txt": false },
         });
-        let file = self.workspace.path().join(name(agent) + ".json");
+        let file = self.agents.workspace.path().join(name(agent) + ".json");
         std::fs::write(&file, settings.to_string())?;
-        let mut command = self.workspace.command(program);
+        let mut command = self.agents.workspace.command(program);
         command.args(["agent", "-config-file"]).arg(file);
         Ok(command)
-    }
-
-    fn log_path(&self, agent: usize) -> PathBuf {
-        self.workspace.path().join(name(agent) + ".log")
     }
 
     fn domain(&self) -> &'static str {
@@ -117,10 +105,6 @@ impl Cluster {
         0..self.agents.len()
     }
 
-    pub(super) fn agent(&self, agent: usize) -> &Child {
-        &self.agents[agent]
-    }
-
     pub(super) fn dns_address(&self, agent: usize) -> SocketAddr {
         SocketAddr::new(host(agent), self.ports.dns)
     }
@@ -129,15 +113,10 @@ impl Cluster {
         format!("{service}.service.{}.", self.domain())
     }
 
-    pub(super) fn crash(&mut self, agent: usize, signal: Signal) -> Result<()> {
-        self.crashed.insert(agent);
-        self.agents[agent].signal(signal)
-    }
-
     async fn send(&self, agent: usize, method: &str, path: &str, body: Option<Value>) -> Result<()> {
         let mut api = match self.consul {
             Some(_) => ApiClient::connect_tcp(SocketAddr::new(host(agent), self.ports.consul_http)).await?,
-            None => ApiClient::connect(&self.workspace.socket(&name(agent))).await?,
+            None => self.agents.workspace.api(&name(agent)).await?,
         };
         api.send(method, path, body.map(|body| body.to_string()).unwrap_or_default().into()).await.map(drop)
     }
@@ -191,7 +170,7 @@ impl Cluster {
     }
 
     async fn add_library_node(&mut self, name: &str, services: &[String]) -> Result<()> {
-        let mut builder = Node::bind("127.0.0.1:0").name(name).key_file(self.workspace.key_file());
+        let mut builder = Node::bind("127.0.0.1:0").name(name).key_file(self.agents.workspace.key_file());
         for service in services {
             builder = builder.service(Service::new(service, SERVICE_PORT)?);
         }
@@ -207,33 +186,16 @@ impl Cluster {
     }
 
     async fn until(&mut self, agents: Range<usize>, name: &str, expected: &BTreeSet<IpAddr>) -> Result<Instant> {
-        let start = Instant::now();
         let mut pending = agents.map(|agent| Resolver::new(self.dns_address(agent), name)).collect::<Result<Vec<_>>>()?;
-        loop {
-            pending.iter().for_each(Resolver::send);
+        let resolve = async |_: &_| {
+            for resolver in &pending {
+                resolver.send();
+            }
             pending.retain(|resolver| resolver.receive().as_ref() != Some(expected));
-            if pending.is_empty() {
-                return Ok(Instant::now());
-            }
-            self.check_agents()?;
-            ensure!(start.elapsed() < TIMEOUT, "{name} did not resolve to {expected:?} within {TIMEOUT:?}");
-            // Polling slows down as time passes, which limits both its load and its error, to 2 %.
-            sleep(start.elapsed() / 50).await;
-        }
-    }
-
-    /// Fails if an agent has ended unexpectedly.
-    fn check_agents(&mut self) -> Result<()> {
-        for agent in self.all().filter(|agent| !self.crashed.contains(agent)) {
-            if let Some(status) = self.agents[agent].exit_status() {
-                let log = std::fs::read_to_string(self.log_path(agent)).unwrap_or_default();
-                bail!(
-                    "{} ended with {status}; its last log line was: {}",
-                    name(agent),
-                    log.trim().lines().last().unwrap_or_default()
-                );
-            }
-        }
-        Ok(())
+            Ok(pending.is_empty().then(Instant::now))
+        };
+        // Polling slows down as time passes, which limits both its load and its error, to 2 %.
+        let end = self.agents.until(TIMEOUT, |elapsed| elapsed / 50, resolve).await?;
+        end.with_context(|| format!("{name} did not resolve to {expected:?} within {TIMEOUT:?}"))
     }
 }
