@@ -20,25 +20,85 @@ pub fn sanitize_json(json: &str) -> String {
     escaped
 }
 
-/// Returns the lines of a table in which each column is as wide as its widest cell.
+/// The side of its column to which a cell is aligned.
+#[derive(Clone, Copy, Debug)]
+pub enum Align {
+    /// For text.
+    Left,
+    /// For numbers.
+    Right,
+}
+
+/// A table in which each column is as wide as its widest cell.
+#[derive(Debug)]
+pub struct Table {
+    alignments: &'static [Align],
+    rows: Vec<Vec<String>>,
+}
+
+impl Table {
+    /// Creates an empty table. The last of the `alignments` also applies to any further columns.
+    pub fn new(alignments: &'static [Align]) -> Table {
+        Table { alignments, rows: Vec::new() }
+    }
+
+    /// Creates an empty table for a name in the first column, and numbers in the others.
+    pub fn of_figures() -> Table {
+        Table::new(&[Align::Left, Align::Right])
+    }
+
+    /// Appends a row. It may have fewer cells than other rows.
+    pub fn row(&mut self, cells: impl IntoIterator<Item = impl Into<String>>) {
+        self.rows.push(cells.into_iter().map(Into::into).collect());
+    }
+
+    /// Returns one line for each row.
+    pub fn lines(&self) -> Vec<String> {
+        let width = |column| self.rows.iter().filter_map(|row| row.get(column)).map(|cell: &String| cell.chars().count()).max();
+        let widths: Vec<usize> = (0..).map_while(width).collect();
+        let pad = |(column, cell): (usize, &String)| match self.alignments.get(column).or(self.alignments.last()) {
+            Some(Align::Right) => " ".repeat(widths[column] - cell.chars().count()) + cell,
+            _ => cell.clone() + &" ".repeat(widths[column] - cell.chars().count()),
+        };
+        let line = |row: &Vec<String>| row.iter().enumerate().map(pad).collect::<Vec<_>>().join("  ").trim_end().to_owned();
+        self.rows.iter().map(line).collect()
+    }
+
+    /// Prints the table.
+    pub fn print(&self) {
+        print_lines(&self.lines());
+    }
+}
+
+/// Returns the lines of a table of left-aligned text.
 pub fn table_lines<const N: usize>(header: [String; N], rows: impl Iterator<Item = [String; N]>) -> Vec<String> {
-    let rows: Vec<[String; N]> = [header].into_iter().chain(rows).collect();
-    let widths: Vec<usize> = (0..N).map(|i| rows.iter().map(|r| r[i].chars().count()).max().unwrap_or_default()).collect();
-    let line = |row: &[String; N]| {
-        let cells = row.iter().zip(&widths).map(|(cell, width)| cell.clone() + &" ".repeat(width - cell.chars().count()));
-        cells.collect::<Vec<_>>().join("  ").trim_end().to_owned()
-    };
-    rows.iter().map(line).collect()
+    Table { alignments: &[Align::Left], rows: [header].into_iter().chain(rows).map(Vec::from).collect() }.lines()
 }
 
 /// Prints the table of [`table_lines`].
 pub fn table<const N: usize>(header: [String; N], rows: impl Iterator<Item = [String; N]>) {
-    table_lines(header, rows).iter().for_each(|line| println!("{line}"));
+    print_lines(&table_lines(header, rows));
+}
+
+/// Prints each of `lines`.
+pub fn print_lines(lines: &[String]) {
+    for line in lines {
+        println!("{line}");
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn columns_fit_their_widest_cell_and_rows_may_be_short() {
+        let mut table = Table::of_figures();
+        table.row(["", "min", "max"]);
+        table.row(["größe", "1", "1000"]);
+        table.row(["n", "20"]);
+        assert_eq!(table.lines(), ["       min   max", "größe    1  1000", "n       20"]);
+    }
 
     #[test]
     fn every_bidirectional_control_is_escaped_in_text_and_json() {

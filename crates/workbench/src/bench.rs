@@ -27,6 +27,7 @@ mod tally;
 
 use crate::cli::{Bench, ClusterOptions, Format};
 use crate::output::{self, progress};
+use crate::text::{Align, Table};
 use anyhow::Result;
 use bruit_lab::bench::{self, Figures, Options, Spread};
 use indicatif::ProgressBar;
@@ -68,7 +69,7 @@ fn cluster(options: &ClusterOptions, format: Format) -> Result<ExitCode> {
     let figures = if options.simulated { in_simulator(options) } else { sockets::measure(options)? };
     match format {
         Format::Json => output::json(&figures),
-        Format::Text => print(&figures),
+        Format::Text => spreads(&format!("{} nodes, {} trials", figures.nodes, figures.trials), &figures).print(),
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -100,33 +101,33 @@ fn soak(options: &ClusterOptions, span: Duration, format: Format) -> Result<Exit
     match format {
         Format::Json => output::json(&soak),
         Format::Text => {
-            println!("nodes              {:>12}", soak.nodes);
-            println!("virtual hours      {:>12.1}", soak.hours);
-            println!("false deaths/hour  {:>12.2}  (worst hour {})", soak.false_deaths, soak.worst_hour);
-            println!("bytes/node/s       {:>12.1}", soak.bytes_per_node_s);
-            println!("packets/node/s     {:>12.2}", soak.packets_per_node_s);
+            let mut table = Table::new(&[Align::Left, Align::Right, Align::Left]);
+            table.row(["nodes", &soak.nodes.to_string()]);
+            table.row(["virtual hours", &format!("{:.1}", soak.hours)]);
+            table.row(["false deaths/hour", &format!("{:.2}", soak.false_deaths), &format!("(worst hour {})", soak.worst_hour)]);
+            table.row(["bytes/node/s", &format!("{:.1}", soak.bytes_per_node_s)]);
+            table.row(["packets/node/s", &format!("{:.2}", soak.packets_per_node_s)]);
+            table.print();
         }
     }
     Ok(ExitCode::SUCCESS)
 }
 
-fn print(figures: &Figures) {
-    println!("{} nodes, {} trials {:>24} {:>12} {:>12}", figures.nodes, figures.trials, "min", "median", "max");
-    print_spreads(figures);
-}
-
-/// Prints the minimum, median and maximum of each `Spread` field of `figures`, one per line.
-fn print_spreads(figures: &impl Serialize) {
+/// Returns a table with a row for each `Spread` field of `figures`.
+fn spreads(title: &str, figures: &impl Serialize) -> Table {
     let value = serde_json::to_value(figures).expect("plain data serializes to JSON");
-    for (name, spread) in value.as_object().into_iter().flatten() {
-        if let Ok(spread) = serde_json::from_value(spread.clone()) {
-            print_spread(name, spread);
-        }
-    }
+    let fields = value.as_object().into_iter().flatten();
+    spread_table(title, fields.filter_map(|(name, field)| Some((name.clone(), serde_json::from_value(field.clone()).ok()?))))
 }
 
-fn print_spread(name: &str, Spread { min, median, max }: Spread) {
-    println!("{name:<26} {:>12} {:>12} {:>12}", cell(min), cell(median), cell(max));
+/// Returns a table of the minimum, median and maximum of each named measurement.
+fn spread_table(title: &str, rows: impl Iterator<Item = (String, Spread)>) -> Table {
+    let mut table = Table::of_figures();
+    table.row([title, "min", "median", "max"]);
+    for (name, Spread { min, median, max }) in rows {
+        table.row([name, cell(min), cell(median), cell(max)]);
+    }
+    table
 }
 
 /// Formats a measurement. `None` stands for a timeout.

@@ -8,7 +8,7 @@ mod cli;
 mod demo;
 mod lab;
 
-use bruit_terminal::{files, output};
+use bruit_terminal::{exit, files, output, text};
 use std::process::ExitCode;
 
 pub use cli::Simulation;

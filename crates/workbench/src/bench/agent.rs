@@ -1,12 +1,13 @@
 //! `bruit bench agent`: measures an agent process's resource use when idle, and its response times in a large cluster.
 
-use super::bound::Bound;
+use super::bound::{self, Bound};
 use super::child::{Child, Workspace};
 use super::client::{ApiClient, Subscriber};
 use super::loopback::{self, SETTLE_TIME};
 use super::{percentile, step};
 use crate::cli::{BenchAgentOptions, Format};
-use crate::output::{self, progress};
+use crate::output::progress;
+use crate::text::Table;
 use anyhow::{Context, Result, bail};
 use bruit::{Node, Profile};
 use bruit_daemon::process;
@@ -73,14 +74,7 @@ pub(crate) fn agent(options: &BenchAgentOptions, format: Format) -> Result<ExitC
     let figures = super::child::interruptible(measure(options, &bar))?;
     bar.finish_and_clear();
     let bound = Bound::new("anonymous MiB of an idle agent", Some(figures.idle.anonymous_mib), MAX_ANONYMOUS_MIB);
-    match format {
-        Format::Json => output::json(&figures),
-        Format::Text => {
-            print(&figures)?;
-            bound.print();
-        }
-    }
-    Ok(output::exit_code(bound.kept))
+    Ok(bound::report(format, &figures, &[bound], || print(&figures)))
 }
 
 async fn measure(options: &BenchAgentOptions, bar: &ProgressBar) -> Result<Figures> {
@@ -224,12 +218,13 @@ async fn measure_streams(socket: &Path) -> Result<Vec<f64>> {
     Ok(latencies)
 }
 
-fn print(figures: &Figures) -> Result<()> {
-    for (part, values) in serde_json::to_value(figures)?.as_object().into_iter().flatten() {
-        println!("{part}");
+fn print(figures: &Figures) {
+    let mut table = Table::of_figures();
+    for (part, values) in json!(figures).as_object().into_iter().flatten() {
+        table.row([part]);
         for (name, value) in values.as_object().into_iter().flatten() {
-            println!("  {name:<20} {:>12.2}", value.as_f64().unwrap_or(f64::NAN));
+            table.row([format!("  {name}"), format!("{:.2}", value.as_f64().unwrap_or(f64::NAN))]);
         }
     }
-    Ok(())
+    table.print();
 }

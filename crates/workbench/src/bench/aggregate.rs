@@ -1,8 +1,8 @@
 //! `bruit bench aggregate`: measures the latency and traffic of aggregate queries.
 
-use super::bound::Bound;
+use super::bound::{self, Bound};
 use super::loopback::Loopback;
-use super::print_spreads;
+use super::spreads;
 use crate::cli::{AggregateOptions, Format};
 use crate::output::{self, progress};
 use anyhow::Result;
@@ -54,15 +54,7 @@ pub(crate) fn aggregate(options: &AggregateOptions, format: Format) -> Result<Ex
 }
 
 fn report<F: Serialize>(report: Report<F>, format: Format) -> ExitCode {
-    match format {
-        Format::Json => output::json(&report),
-        Format::Text => {
-            println!("{:<26} {:>12} {:>12} {:>12}", "", "min", "median", "max");
-            print_spreads(&report.figures);
-            report.bounds.iter().for_each(Bound::print);
-        }
-    }
-    output::exit_code(report.bounds.iter().all(|bound| bound.kept))
+    bound::report(format, &report, &report.bounds, || spreads("", &report.figures).print())
 }
 
 fn in_simulator(options: &AggregateOptions) -> Figures {

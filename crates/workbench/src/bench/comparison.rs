@@ -2,6 +2,7 @@
 
 use super::cell;
 use super::child::{find_program, interruptible};
+use crate::text::Table;
 use anyhow::{Context, Result};
 use bruit_lab::bench::{Sample, Summary};
 use indicatif::ProgressBar;
@@ -85,16 +86,22 @@ impl Comparison {
 
     /// Prints the medians of both systems and their ratio.
     pub(super) fn print(&self, title: &str) {
-        let (ours, theirs) = (Summary::of(&self.ours), Summary::of(&self.theirs));
-        let Some(Peer { name: peer, version, .. }) = &self.peer else {
-            println!("{title}\n{:<28} {:>12}", "", "bruit");
-            return ours.rows().iter().for_each(|(name, spread)| println!("{name:<28} {:>12}", cell(spread.median)));
-        };
-        println!("{title}; {peer} reports \"{version}\"\n{:<28} {:>12} {peer:>12} {:>12}", "", "bruit", format!("bruit/{peer}"));
+        let ours = Summary::of(&self.ours);
+        let theirs = Summary::of(&self.theirs);
+        let mut table = Table::of_figures();
+        if let Some(Peer { name, version, .. }) = &self.peer {
+            println!("{title}; {name} reports \"{version}\"");
+            table.row(["", "bruit", name, &format!("bruit/{name}")]);
+        } else {
+            println!("{title}");
+            table.row(["", "bruit"]);
+        }
         for (name, spread) in ours.rows() {
             let ratio = ratio(&ours, &theirs, name).map_or("-".into(), |ratio| format!("{ratio:.3}"));
-            println!("{name:<28} {:>12} {:>12} {ratio:>12}", cell(spread.median), cell(theirs.median(name)));
+            let compared = self.peer.as_ref().map(|_| [cell(theirs.median(name)), ratio]);
+            table.row([name.clone(), cell(spread.median)].into_iter().chain(compared.into_iter().flatten()));
         }
+        table.print();
     }
 }
 

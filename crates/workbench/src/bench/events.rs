@@ -3,6 +3,7 @@
 use super::loopback;
 use crate::cli::{BenchEventsOptions, Format};
 use crate::output::{self, progress};
+use crate::text::{Align, Table};
 use anyhow::{Context, Result, ensure};
 use bruit::{CallError, Event, Events, MaxRate, Node, PeerId};
 use serde::Serialize;
@@ -226,17 +227,15 @@ impl Report {
 fn print(report: &Report) {
     let Report { agents, rate, sent_per_s, seconds, sent, missed, each } = report;
     println!("{agents} agents, {sent} events in {seconds:.0} s: {sent_per_s:.1}/s (target {rate}/s), {missed} missed");
-    println!("{:<12} {:>12} {:>12} {:>12}", "agent", "sent", "delivered", "missed");
+    let mut table = Table::new(&[Align::Left, Align::Right, Align::Right, Align::Right, Align::Left]);
+    table.row(["agent", "sent", "delivered", "missed"]);
     for Row { agent, sent, delivered, missed, repeated, unseen } in each {
-        print!("{agent:<12} {sent:>12} {delivered:>12} {missed:>12}");
-        if *repeated > 0 {
-            print!("  {repeated} duplicates");
-        }
-        if *unseen > 0 {
-            print!("  {unseen} notifications dropped because this command was too slow");
-        }
-        println!();
+        let mut cells = vec![agent.clone(), sent.to_string(), delivered.to_string(), missed.to_string()];
+        cells.extend((*repeated > 0).then(|| format!("{repeated} duplicates")));
+        cells.extend((*unseen > 0).then(|| format!("{unseen} notifications dropped because this command was too slow")));
+        table.row(cells);
     }
+    table.print();
 }
 
 #[cfg(test)]

@@ -1,9 +1,9 @@
 //! `bruit bench kv`: measures a persistent key-value store on three nodes, then the bootstrap of a fourth.
 
-use super::bound::Bound;
-use super::{loopback, percentile, print_spreads, runtime};
+use super::bound::{self, Bound};
+use super::{loopback, percentile, runtime, spreads};
 use crate::cli::{Format, KvBenchOptions};
-use crate::output::{self, progress};
+use crate::output::progress;
 use anyhow::{Context, Result, ensure};
 use bruit::Node;
 use bruit::kv::{Config, Stage, WatchEvent, Write};
@@ -71,20 +71,13 @@ pub(crate) fn kv(options: &KvBenchOptions, format: Format) -> Result<ExitCode> {
     // A failure to print ends the process without running destructors.
     drop(temp_dir);
     let bound = figures.bytes_per_entry.map(|bytes| Bound::new("memory per entry, bytes", Some(bytes), 300.0));
-    match format {
-        Format::Json => output::json(&figures),
-        Format::Text => {
-            println!("{:<26} {:>12} {:>12} {:>12}", "", "min", "median", "max");
-            print_spreads(&figures);
-            println!("{:<26} {:>25.1}", "seen_p99_ms", figures.seen_p99_ms);
-            println!("{:<26} {:>25.0}", "written_per_s", figures.written_per_s);
-            println!("{:<26} {:>25.1}", "filled_s", figures.filled_s);
-            if let Some(bound) = &bound {
-                bound.print();
-            }
-        }
-    }
-    Ok(output::exit_code(bound.is_none_or(|bound| bound.kept)))
+    Ok(bound::report(format, &figures, bound.as_slice(), || {
+        let mut table = spreads("", &figures);
+        table.row(["seen_p99_ms", "", &format!("{:.1}", figures.seen_p99_ms)]);
+        table.row(["written_per_s", "", &format!("{:.0}", figures.written_per_s)]);
+        table.row(["filled_s", "", &format!("{:.1}", figures.filled_s)]);
+        table.print();
+    }))
 }
 
 async fn start(name: &str, dir: &Path, seed: Option<&Node>) -> Result<Node> {

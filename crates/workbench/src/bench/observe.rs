@@ -1,10 +1,10 @@
 //! `bruit bench observe`: the time until `bruit observe` prints its first view, and its memory in a large Cassandra cluster.
 
-use super::bound::Bound;
+use super::bound::{self, Bound};
 use super::child::{Child, Workspace, interruptible};
 use super::percentile;
 use crate::cli::{Format, ObserveBenchOptions};
-use crate::output::{self, progress};
+use crate::output::progress;
 use anyhow::{Context, Result, ensure};
 use bruit_daemon::process;
 use bruit_interop::cassandra::fixture;
@@ -31,14 +31,10 @@ pub(super) fn observe(options: &ObserveBenchOptions, format: Format) -> Result<E
         Bound::new("peak resident memory, MiB", Some(memory_mib), MAX_MEMORY_MIB),
     ];
     let ObserveBenchOptions { endpoints, tokens, .. } = options;
-    match format {
-        Format::Json => output::json(&json!({ "endpoints": endpoints, "tokens": tokens, "bounds": bounds })),
-        Format::Text => {
-            println!("{endpoints} endpoints with {tokens} tokens each, from {NODES} mock nodes");
-            bounds.iter().for_each(Bound::print);
-        }
-    }
-    Ok(output::exit_code(bounds.iter().all(|bound| bound.kept)))
+    let json = json!({ "endpoints": endpoints, "tokens": tokens, "bounds": bounds });
+    Ok(bound::report(format, &json, &bounds, || {
+        println!("{endpoints} endpoints with {tokens} tokens each, from {NODES} mock nodes")
+    }))
 }
 
 async fn measure(options: &ObserveBenchOptions) -> Result<(f64, f64)> {

@@ -1,6 +1,6 @@
 //! `bruit bench overlay`: measures idle traffic and event latency with partial membership.
 
-use super::bound::Bound;
+use super::bound::{self, Bound};
 use crate::cli::{Format, OverlayBenchOptions};
 use crate::output::{self, progress};
 use bruit_lab::overlay::{Cost, cost};
@@ -45,11 +45,6 @@ pub(crate) fn overlay(options: &OverlayBenchOptions, format: Format) -> ExitCode
             Bound::new(label("missed deliveries"), Some(cost.lossy_missed.into()), (cost.nodes / NODES_PER_MISS).into()),
         ]
     });
-    let bounds: Vec<Bound> = bounds.collect();
-    let kept = bounds.iter().all(|bound| bound.kept);
-    match format {
-        Format::Json => output::json(&Report { overlays, bounds }),
-        Format::Text => bounds.iter().for_each(Bound::print),
-    }
-    output::exit_code(kept)
+    let report = Report { bounds: bounds.collect(), overlays };
+    bound::report(format, &report, &report.bounds, || {})
 }

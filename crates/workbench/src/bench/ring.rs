@@ -2,9 +2,9 @@
 
 mod forward;
 
-use super::bound::Bound;
+use super::bound::{self, Bound};
 use crate::cli::{Format, RingBenchOptions};
-use crate::output::{self, progress};
+use crate::output::progress;
 use anyhow::Result;
 use bruit::PeerId;
 use bruit::ring::Ring;
@@ -52,23 +52,9 @@ pub(crate) fn ring(options: &RingBenchOptions, format: Format) -> Result<ExitCod
         Bound::new("maximum ring switchover window with 5 % packet loss, ms", lossy_switched_ms.max, 500.0),
         Bound::new("forwarding latency relative to a fixed target", Some(forwarded_us / fixed_us), 1.5),
     ];
-    let kept = bounds.iter().all(|bound| bound.kept);
-    match format {
-        Format::Json => {
-            output::json(&Report {
-                nodes,
-                computed_ms_100,
-                computed_ms_1000,
-                switched_ms,
-                lossy_switched_ms,
-                forwarded_us,
-                fixed_us,
-                bounds,
-            });
-        }
-        Format::Text => bounds.iter().for_each(Bound::print),
-    }
-    Ok(output::exit_code(kept))
+    let report =
+        Report { nodes, computed_ms_100, computed_ms_1000, switched_ms, lossy_switched_ms, forwarded_us, fixed_us, bounds };
+    Ok(bound::report(format, &report, &report.bounds, || {}))
 }
 
 /// Returns the CPU time to add one member to a ring of `members`, in milliseconds.

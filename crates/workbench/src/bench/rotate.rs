@@ -1,11 +1,10 @@
 //! `bruit bench rotate`: rotates the key of a cluster of agent processes while it delivers events.
 
-use super::bound::Bound;
+use super::bound::{self, Bound};
 use super::child::{Child, Workspace, free_address, interruptible};
 use super::name;
 use super::processes::Processes;
 use crate::cli::{Format, RotateBenchOptions};
-use crate::output;
 use anyhow::{Context, Result, ensure};
 use futures_util::future::try_join_all;
 use serde::Serialize;
@@ -46,16 +45,10 @@ pub(super) fn rotate(options: &RotateBenchOptions, format: Format) -> Result<Exi
         Bound::new("suspicions", Some(figures.suspicions as f64), 0.0),
         Bound::new("agents with other keys", Some(figures.agents_with_other_keys as f64), 0.0),
     ];
-    match format {
-        Format::Json => output::json(&figures),
-        Format::Text => {
-            let Figures { agents, rotation_ms, events_sent, events_per_s, .. } = figures;
-            println!("{agents} agents rotated their key in {rotation_ms:.0} ms");
-            println!("{events_sent} events were sent, {events_per_s:.0} a second");
-            bounds.iter().for_each(Bound::print);
-        }
-    }
-    Ok(output::exit_code(bounds.iter().all(|bound| bound.kept)))
+    Ok(bound::report(format, &figures, &bounds, || {
+        println!("{} agents rotated their key in {:.0} ms", figures.agents, figures.rotation_ms);
+        println!("{} events were sent, {:.0} a second", figures.events_sent, figures.events_per_s);
+    }))
 }
 
 async fn measure(options: &RotateBenchOptions) -> Result<Figures> {

@@ -1,8 +1,9 @@
 //! `bruit bench stack` and `bruit bench scale`: default agents in the simulator.
 
-use super::{cell, print_spread};
+use super::{cell, spread_table};
 use crate::cli::{Format, NetworkOptions, ScaleOptions, StackOptions};
 use crate::output::{self, progress};
+use crate::text::Table;
 use bruit_daemon::process;
 use bruit_lab::Links;
 use bruit_lab::bench::scale::{Cluster, Phase};
@@ -50,8 +51,7 @@ pub(crate) fn stack(options: &StackOptions, format: Format) -> ExitCode {
         Format::Json => output::json(&json!({ "nodes": nodes, "trials": trials, "figures": summary })),
         Format::Text => {
             println!("{nodes} simulated agents, {}, {trials} trials", describe(&options.network));
-            println!("{:<26} {:>12} {:>12} {:>12}", "", "min", "median", "max");
-            summary.rows().iter().for_each(|(name, spread)| print_spread(name, *spread));
+            spread_table("", summary.rows().iter().cloned()).print();
         }
     }
     ExitCode::SUCCESS
@@ -72,6 +72,7 @@ impl Measured {
     fn print(&self) {
         let Measured { phase, result, .. } = self;
         println!("{phase}");
+        let mut table = Table::of_figures();
         for (name, value) in [
             ("running", result.running.to_string()),
             ("converged_s", cell(result.converged_s)),
@@ -84,8 +85,9 @@ impl Measured {
             ("memory_kib_per_node", self.memory_kib_per_node.map_or("unknown".into(), |kib| format!("{kib:.0}"))),
             ("cpu_ms_per_node", format!("{:.1}", self.cpu_ms_per_node)),
         ] {
-            println!("  {name:<24} {value:>12}");
+            table.row([format!("  {name}"), value]);
         }
+        table.print();
     }
 }
 

@@ -2,6 +2,7 @@
 
 use crate::cli::{Format, LabOptions, LabProtocol};
 use crate::output::{self, progress};
+use crate::text::Table;
 use anyhow::{Context, Result, ensure};
 use bruit_daemon::process;
 use bruit_lab::bench::push::{Baseline, Run, Simulated};
@@ -193,18 +194,22 @@ fn topologies(options: &LabOptions) -> Vec<TopologyCost> {
 fn print(report: &Report) {
     if let Some(push) = &report.rumor {
         println!("one rumor pushed among {} nodes, {:.2} % reached", push.nodes, push.reached * 100.0);
-        println!("events/s           {:>12.0}", push.events_per_s);
-        println!("baseline events/s  {:>12.0}", push.by_hand_events_per_s);
-        println!("ratio to baseline  {:>12.2}", push.of_by_hand);
-        println!("bytes/node         {:>12.0}", push.bytes_per_node);
-        println!("baseline bytes/node{:>12.0}", push.by_hand_bytes_per_node);
+        let mut table = Table::of_figures();
+        table.row(["events/s", &format!("{:.0}", push.events_per_s)]);
+        table.row(["baseline events/s", &format!("{:.0}", push.by_hand_events_per_s)]);
+        table.row(["ratio to baseline", &format!("{:.2}", push.of_by_hand)]);
+        table.row(["bytes/node", &format!("{:.0}", push.bytes_per_node)]);
+        table.row(["baseline bytes/node", &format!("{:.0}", push.by_hand_bytes_per_node)]);
+        table.print();
     }
     if let Some(quiet) = &report.swim {
         println!("{} idle SWIM nodes for {} virtual seconds", quiet.nodes, quiet.virtual_s);
-        println!("times real time    {:>12.1}", quiet.times_real);
-        println!("events/s           {:>12.0}", quiet.events_per_s);
-        println!("bytes/node         {:>12.0}", quiet.bytes_per_node);
-        println!("suspicions         {:>12}", quiet.suspicions);
+        let mut table = Table::of_figures();
+        table.row(["times real time", &format!("{:.1}", quiet.times_real)]);
+        table.row(["events/s", &format!("{:.0}", quiet.events_per_s)]);
+        table.row(["bytes/node", &format!("{:.0}", quiet.bytes_per_node)]);
+        table.row(["suspicions", &quiet.suspicions.to_string()]);
+        table.print();
     }
     if let Some(costs @ [complete, ..]) = report.topology.as_deref() {
         println!(
@@ -212,9 +217,11 @@ fn print(report: &Report) {
             topology::cycles(complete.nodes),
             complete.nodes
         );
-        println!("topology               ns/event  ratio");
+        let mut table = Table::of_figures();
+        table.row(["topology", "ns/event", "ratio"]);
         for cost in costs {
-            println!("{:<19}{:>12.1}{:>7.2}", cost.name, cost.ns_per_event, cost.of_complete);
+            table.row([&cost.name, &format!("{:.1}", cost.ns_per_event), &format!("{:.2}", cost.of_complete)]);
         }
+        table.print();
     }
 }

@@ -1,7 +1,7 @@
 //! `bruit bench state`: measures the traffic and propagation time of endpoint state.
 
-use super::bound::Bound;
-use super::{print_spreads, state_sockets};
+use super::bound::{self, Bound};
+use super::{spreads, state_sockets};
 use crate::cli::{Format, StateDetector, StateOptions};
 use crate::output::{self, progress};
 use anyhow::Result;
@@ -36,11 +36,7 @@ pub(crate) fn state(options: &StateOptions, format: Format) -> Result<ExitCode> 
     let figures = if options.simulated { in_simulator(options, alone) } else { state_sockets::measure(options, &alone)? };
     let bounds = figures.settings.iter().flat_map(|setting| bounds(figures.nodes, options.detector, setting)).collect();
     let report = Report { figures, bounds };
-    match format {
-        Format::Json => output::json(&report),
-        Format::Text => print(&report),
-    }
-    Ok(output::exit_code(report.bounds.iter().all(|bound| bound.kept)))
+    Ok(bound::report(format, &report, &report.bounds, || print(&report.figures)))
 }
 
 fn in_simulator(options: &StateOptions, alone: Vec<u32>) -> Figures {
@@ -91,13 +87,10 @@ fn bounds(nodes: u32, detector: StateDetector, setting: &Setting) -> Vec<Bound> 
     bounds
 }
 
-fn print(report: &Report) {
-    let Figures { nodes, trials, settings } = &report.figures;
+fn print(Figures { nodes, trials, settings }: &Figures) {
     for setting in settings {
-        println!("{nodes} nodes, {}: min, median, max of {trials}", describe(setting));
-        print_spreads(setting);
+        spreads(&format!("{nodes} nodes, {}, {trials} trials", describe(setting)), setting).print();
     }
-    report.bounds.iter().for_each(Bound::print);
 }
 
 #[cfg(test)]

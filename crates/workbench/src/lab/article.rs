@@ -1,8 +1,9 @@
 //! `bruit lab article`: measures published claims about gossip.
 
 use crate::cli::{ArticleOptions, Format};
-use crate::lab::paper::{json_with_seed, line, print_seed};
+use crate::lab::paper::{json_with_seed, print_seed, verdict_lines};
 use crate::output::{self, progress, threads};
+use crate::text::print_lines;
 use anyhow::Result;
 use bruit_lab::article::{CLAIMS, Claim, Effort, Row};
 use bruit_lab::paper::Seeds;
@@ -32,8 +33,7 @@ pub(crate) fn run(options: &ArticleOptions, format: Format) -> Result<ExitCode> 
 
 fn print(row: &Row, seed: u64) {
     println!("{}: {}", row.about, row.claim);
-    let width = row.verdicts.iter().map(|verdict| verdict.claim.chars().count()).max().unwrap_or(0);
-    row.verdicts.iter().for_each(|verdict| println!("  {}", line(verdict, width)));
+    print_lines(&verdict_lines(&row.verdicts, "  ", None));
     let is_seeded = seed != Seeds::DEFAULT_BASE && row.command.starts_with("bruit lab paper ");
     println!("  {}{}\n", row.command, if is_seeded { format!(" --seed {seed}") } else { String::new() });
 }

@@ -109,20 +109,43 @@ fn mutants(options: &CheckOptions, format: Format) -> Result<ExitCode> {
     let bar = progress(ALL.len() as u64, "mutants");
     // The cases are not saved, so they are not minimised.
     let setup = Options { seeds: MAX_CASES, first_seed: options.seed, threads: output::threads(), effort: 0 };
-    let show = |Outcome { mutant, cases, caught }: &Outcome| {
-        let violation = caught.as_ref().map(|(_, violation)| violation.to_string());
-        match format {
-            Format::Json => output::json(&json!({ "mutant": mutant.name, "cases": cases, "caught": violation })),
-            Format::Text => {
-                let result = violation.unwrap_or_else(|| "SURVIVES".into());
-                println!("{:<50} {cases:>4} cases  {result}", mutant.name);
-            }
-        }
-    };
     let outcomes = run(&setup, |_| bar.inc(1));
     bar.finish_and_clear();
-    outcomes.iter().for_each(show);
-    let survivors: Vec<&str> = outcomes.iter().filter(|o| o.caught.is_none()).map(|o| o.mutant.name).collect();
+    let result = |Outcome { mutant, cases, caught }: &Outcome| MutantResult {
+        mutant: mutant.name,
+        scenario: None,
+        cases: *cases,
+        caught: caught.as_ref().map(|(_, violation)| violation.to_string()),
+    };
+    report_mutants(&outcomes.iter().map(result).collect::<Vec<_>>(), format)
+}
+
+/// Whether an injected bug was caught. The fields are in the order of the JSON output.
+#[cfg(feature = "mutants")]
+#[derive(serde::Serialize)]
+struct MutantResult {
+    cases: u64,
+    /// The violation that revealed the bug.
+    caught: Option<String>,
+    mutant: &'static str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    scenario: Option<&'static str>,
+}
+
+/// Prints the result of each mutant. Fails if one survived.
+#[cfg(feature = "mutants")]
+fn report_mutants(results: &[MutantResult], format: Format) -> Result<ExitCode> {
+    use crate::text::{Align, Table};
+
+    let mut table = Table::new(&[Align::Left, Align::Right, Align::Left]);
+    for result @ MutantResult { mutant, cases, caught, .. } in results {
+        match format {
+            Format::Json => output::json(result),
+            Format::Text => table.row([mutant, &*format!("{cases} cases"), caught.as_deref().unwrap_or("SURVIVES")]),
+        }
+    }
+    table.print();
+    let survivors: Vec<&str> = results.iter().filter(|result| result.caught.is_none()).map(|result| result.mutant).collect();
     anyhow::ensure!(survivors.is_empty(), "{} mutants survived: {}", survivors.len(), survivors.join(", "));
     Ok(ExitCode::SUCCESS)
 }

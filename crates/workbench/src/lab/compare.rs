@@ -4,6 +4,7 @@ use crate::cli::{CompareOptions, Compared, Detector, DetectorOptions, Format};
 use crate::lab::experiment;
 use crate::lab::memory::{self, Growth};
 use crate::output;
+use crate::text::Table;
 use anyhow::{Context, Result};
 use bruit_lab::compare::{self, Row};
 use serde::Serialize;
@@ -31,10 +32,8 @@ fn detectors(options: &DetectorOptions, format: Format) -> Result<ExitCode> {
     let simulate = |nodes, crash| compare::run(compare::Options { nodes, crash, loss_ppm: loss.0, seed });
     memory::ensure_simulation_fits(nodes, Growth::Quadratic, &|nodes| _ = simulate(nodes, 1));
     let compared = simulate(nodes, crash).context("the simulated cluster did not converge")?;
-    if format == Format::Text {
-        println!("{nodes} nodes, {} % packet loss, {crash} crashed", f64::from(loss.0) / 10_000.0);
-        println!("{:<8} {:>9} {:>9} {:>15} {:>12}", "", "first s", "all s", "false positives", "B/node/s");
-    }
+    let mut table = Table::of_figures();
+    table.row(["", "first s", "all s", "false positives", "B/node/s"]);
     for detector in &options.detectors {
         let (detector, row) = match detector {
             Detector::Swim => ("swim", compared.swim),
@@ -45,10 +44,19 @@ fn detectors(options: &DetectorOptions, format: Format) -> Result<ExitCode> {
             Format::Text => {
                 let time = |s: Option<f64>| s.map_or("never".into(), |s| format!("{s:.1}"));
                 let Row { first_s, all_s, false_positives, bytes_per_node_s } = row;
-                let (first, all) = (time(first_s), time(all_s));
-                println!("{detector:<8} {first:>9} {all:>9} {false_positives:>15} {bytes_per_node_s:>12.0}");
+                table.row([
+                    detector.into(),
+                    time(first_s),
+                    time(all_s),
+                    false_positives.to_string(),
+                    format!("{bytes_per_node_s:.0}"),
+                ]);
             }
         }
+    }
+    if format == Format::Text {
+        println!("{nodes} nodes, {} % packet loss, {crash} crashed", f64::from(loss.0) / 10_000.0);
+        table.print();
     }
     let found = compared.swim.all_s.and(compared.phi.all_s).is_some();
     Ok(output::exit_code(found))

@@ -2,6 +2,7 @@
 
 use crate::cli::{Format, PaperOptions, Papers};
 use crate::output::{self, progress, threads};
+use crate::text::{Align, Table, print_lines};
 use anyhow::Result;
 use bruit_daemon::process::cpu_of_thread;
 use bruit_lab::paper::catalog::{Entry, PAPERS, Run};
@@ -44,7 +45,7 @@ fn one(entry: &Entry, papers: &Papers, options: &PaperOptions, format: Format) -
             print(&paper);
             if options.plot {
                 println!();
-                picture.text().iter().for_each(|line| println!("{line}"));
+                print_lines(&picture.text());
             }
         }
     }
@@ -98,7 +99,7 @@ fn all(papers: &Papers, options: &PaperOptions, format: Format) -> Result<bool> 
         bar.inc(1);
         bar.suspend(|| match format {
             Format::Json => json_with_seed(&summary(name, &paper), options.seed),
-            Format::Text => summary_lines(name, &paper).iter().for_each(|line| println!("{line}")),
+            Format::Text => print_lines(&summary_lines(name, &paper)),
         });
     }
     bar.finish_and_clear();
@@ -112,11 +113,10 @@ fn summary(name: &str, paper: &Paper) -> serde_json::Value {
 }
 
 fn summary_lines(name: &str, paper: &Paper) -> Vec<String> {
-    let missed: Vec<&Verdict> = paper.verdicts.iter().filter(|verdict| !verdict.ok).collect();
+    let missed: Vec<Verdict> = paper.verdicts.iter().filter(|verdict| !verdict.ok).cloned().collect();
     let (all, ok) = (paper.verdicts.len(), if paper.holds() { "ok" } else { "MISSED" });
     let mut lines = vec![format!("{name:<20} {:>3} of {all:>3}  {ok:<6}  {}", all - missed.len(), paper.source)];
-    let width = missed.iter().map(|verdict| verdict.claim.chars().count()).max().unwrap_or(0);
-    lines.extend(missed.iter().map(|verdict| format!("  {}", line(verdict, width))));
+    lines.extend(verdict_lines(&missed, "  ", None));
     lines
 }
 
@@ -133,39 +133,46 @@ fn paper(entry: &Entry, &Papers { quick, rounds, rules, .. }: &Papers, seed: u64
 }
 
 fn list(format: Format) {
+    let mut table = Table::new(&[Align::Left]);
     for Entry { name, about, .. } in PAPERS {
         match format {
             Format::Json => output::json(&json!({ "paper": name, "about": about })),
-            Format::Text => println!("{name:<20} {about}"),
+            Format::Text => table.row([*name, *about]),
         }
     }
+    table.print();
 }
 
 fn print(paper: &Paper) {
     println!("{}", paper.source);
-    let width = paper.verdicts.iter().map(|verdict| verdict.claim.len()).max().unwrap_or(0);
-    if paper.verdicts.iter().any(|verdict| matches!(verdict.seen, Measurement::Number(_))) {
-        println!("{:<width$} {:>12} {:>23}", "claim", "measured", "bound");
+    let has_numbers = paper.verdicts.iter().any(|verdict| matches!(verdict.seen, Measurement::Number(_)));
+    print_lines(&verdict_lines(&paper.verdicts, "", has_numbers.then_some(["claim", "measured", "bound"])));
+    print_lines(&paper.drawing);
+    for note in &paper.notes {
+        println!("note: {note}");
     }
-    paper.verdicts.iter().for_each(|verdict| println!("{}", line(verdict, width)));
-    paper.drawing.iter().for_each(|line| println!("{line}"));
-    paper.notes.iter().for_each(|note| println!("note: {note}"));
 }
 
-/// Formats a verdict. A numeric result is one table row, and a textual result goes on separate lines below its claim.
-pub(crate) fn line(verdict: &Verdict, width: usize) -> String {
-    let Verdict { claim, seen, bound, ok } = verdict;
-    let ok = if *ok { "ok" } else { "MISSED" };
-    match (seen, bound) {
-        (Measurement::Number(seen), Bound::Range([low, high])) => {
-            format!("{claim:<width$} {seen:>12.5} {low:>11.5}..{high:<10.5} {ok}")
-        }
-        (seen, bound) => {
-            let words = |of: &Measurement| if let Measurement::Text(words) = of { words.clone() } else { String::new() };
-            let Bound::Text(published) = bound else { return String::new() };
-            format!("{claim}: {ok}\n  seen   {}\n  bound  {published}", words(seen))
+/// Formats verdicts. Numeric results are rows of a table, and a textual result goes on separate lines below its claim.
+pub(crate) fn verdict_lines(verdicts: &[Verdict], indent: &str, header: Option<[&str; 3]>) -> Vec<String> {
+    let mut table = Table::new(&[Align::Left, Align::Right, Align::Right, Align::Left]);
+    let mut texts = Vec::new();
+    if let Some(header) = header {
+        table.row(header);
+    }
+    for Verdict { claim, seen, bound, ok } in verdicts {
+        let status = if *ok { "ok" } else { "MISSED" };
+        match (seen, bound) {
+            (Measurement::Number(seen), Bound::Range([low, high])) => {
+                table.row([format!("{indent}{claim}"), format!("{seen:.5}"), format!("{low:.5}..{high:.5}"), status.into()]);
+            }
+            (Measurement::Text(seen), Bound::Text(published)) => {
+                texts.push(format!("{indent}{claim}: {status}\n  seen   {seen}\n  bound  {published}"));
+            }
+            _ => {}
         }
     }
+    [table.lines(), texts].concat()
 }
 
 #[cfg(test)]

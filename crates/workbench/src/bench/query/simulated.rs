@@ -1,8 +1,8 @@
 //! Measures queries to many library nodes in the simulator.
 
-use crate::bench::bound::Bound;
+use crate::bench::bound::{self, Bound};
 use crate::cli::{Format, QueryBenchOptions};
-use crate::output::{self, progress};
+use crate::output::progress;
 use anyhow::{Context, Result};
 use bruit::query::MAX_PAYLOAD;
 use bruit_lab::bench::query::{Responders, TIMEOUT};
@@ -34,10 +34,6 @@ pub(super) fn query(options: &QueryBenchOptions, format: Format) -> Result<ExitC
     };
     let bounds = Vec::from(CASES.map(measure));
     bar.finish_and_clear();
-    let kept = bounds.iter().all(|bound| bound.kept);
-    match format {
-        Format::Json => output::json(&Report { nodes, bounds }),
-        Format::Text => bounds.iter().for_each(Bound::print),
-    }
-    Ok(output::exit_code(kept))
+    let report = Report { nodes, bounds };
+    Ok(bound::report(format, &report, &report.bounds, || {}))
 }

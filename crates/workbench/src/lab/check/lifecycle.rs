@@ -77,16 +77,11 @@ pub(super) fn mutants(selection: &Selection, seed: u64, format: Format) -> anyho
     let bar = progress(ALL.len() as u64, "mutants");
     let outcomes = run(seed, output::threads(), || bar.inc(1));
     bar.finish_and_clear();
-    for Outcome { mutant, runs, caught } in &outcomes {
-        let violation = caught.as_ref().map(ToString::to_string);
-        match format {
-            Format::Json => {
-                output::json(&json!({ "mutant": mutant.name, "scenario": mutant.scenario, "cases": runs, "caught": violation }));
-            }
-            Format::Text => println!("{:<50} {runs:>4} cases  {}", mutant.name, violation.as_deref().unwrap_or("SURVIVES")),
-        }
-    }
-    let survivors: Vec<&str> = outcomes.iter().filter(|it| it.caught.is_none()).map(|it| it.mutant.name).collect();
-    anyhow::ensure!(survivors.is_empty(), "{} mutants survived: {}", survivors.len(), survivors.join(", "));
-    Ok(ExitCode::SUCCESS)
+    let result = |Outcome { mutant, runs, caught }: &Outcome| super::MutantResult {
+        mutant: mutant.name,
+        scenario: Some(mutant.scenario),
+        cases: *runs,
+        caught: caught.as_ref().map(ToString::to_string),
+    };
+    super::report_mutants(&outcomes.iter().map(result).collect::<Vec<_>>(), format)
 }

@@ -3,6 +3,7 @@ use super::{bad_file, cut_off_note};
 use crate::cli::{Format, ReportOptions};
 use crate::lab::paper::command_line;
 use crate::output;
+use crate::text::{self, Align, print_lines};
 use anyhow::{Result, anyhow, ensure};
 use bruit_lab::experiment::Setup;
 use bruit_lab::plot::format_number;
@@ -10,19 +11,17 @@ use bruit_lab::sweep::picture;
 use bruit_lab::sweep::report::{Figure, Report, Summary, report as summaries};
 use std::process::ExitCode;
 
-/// The exit code for a partial result. It keeps a script from taking an unfinished sweep for a complete one.
-const UNFINISHED: u8 = 5;
-
 /// Runs `lab report`.
 pub(crate) fn report(options: &ReportOptions, format: Format) -> Result<ExitCode> {
     let Report { cells, missing } = match read(options) {
         Ok(report) => report,
         Err(error) => return Ok(bad_file(&error)),
     };
-    let exit_code = if missing.is_some() { ExitCode::from(UNFINISHED) } else { ExitCode::SUCCESS };
+    // This keeps a script from taking an unfinished sweep for a complete one.
+    let exit_code = if missing.is_some() { ExitCode::from(crate::exit::PARTIAL) } else { ExitCode::SUCCESS };
     match format {
         Format::Json => cells.iter().for_each(output::json),
-        Format::Text => table(&cells).iter().for_each(|line| println!("{line}")),
+        Format::Text => table(&cells).print(),
     }
     let cut_off = cut_off_note(cells.iter().map(|cell| cell.unfinished).sum());
     for note in cut_off.into_iter().chain(missing.map(|missing| format!("unfinished sweep: {missing}"))) {
@@ -35,7 +34,7 @@ pub(crate) fn report(options: &ReportOptions, format: Format) -> Result<ExitCode
         let picture = picture(&cells, options.x.as_deref(), &command_line()).map_err(|error| anyhow!(error))?;
         if options.plot && format == Format::Text {
             println!();
-            picture.text().iter().for_each(|line| println!("{line}"));
+            print_lines(&picture.text());
         }
         if let Some(file) = &options.svg {
             crate::files::overwrite(file, &picture.svg())?;
@@ -56,7 +55,7 @@ fn read(options: &ReportOptions) -> Result<Report> {
 }
 
 /// Formats one row per combination: its settings, then the means and standard errors.
-fn table(cells: &[Summary]) -> Vec<String> {
+fn table(cells: &[Summary]) -> text::Table {
     let mut lines =
         vec![["set-up", "nodes", "loss", "churn", "crash", "cut", "latency", "horizon", "runs"].map(String::from).to_vec()];
     lines[0].extend(cells.iter().take(1).flat_map(Summary::figures).map(|(name, _)| name.to_owned()));
@@ -81,13 +80,11 @@ fn table(cells: &[Summary]) -> Vec<String> {
     // Omit columns that are "none" in every row.
     let columns = 0..lines[0].len();
     let shown: Vec<usize> = columns.filter(|at| lines[1..].iter().any(|line| line[*at] != "none")).collect();
-    let width = |at: &usize| lines.iter().map(|line| line[*at].chars().count()).max().unwrap_or(0);
-    let widths: Vec<usize> = shown.iter().map(width).collect();
-    let padded = |line: &Vec<String>| {
-        let cells = shown.iter().zip(&widths).map(|(at, width)| format!("{:<width$}", line[*at]));
-        cells.collect::<Vec<_>>().join("  ").trim_end().to_owned()
-    };
-    lines.iter().map(padded).collect()
+    let mut table = text::Table::new(&[Align::Left]);
+    for line in &lines {
+        table.row(shown.iter().map(|at| &line[*at]));
+    }
+    table
 }
 
 fn runs_of(runs: u64, unfinished: u64) -> String {
