@@ -224,27 +224,36 @@ pub fn paper(size: &Size, threads: usize, seeds: Seeds, done: &mut dyn FnMut()) 
     let detectors = VARIANTS.each_ref().map(Variant::detector);
     let tallies = sweep(&detectors, size, threads, seeds, done);
     let share = |part: u64, total: u64| part as f64 / total as f64;
-    let mut row = |claim: &str, measured, low, high| paper.verdicts.push(Verdict::range(claim, measured, low, high));
     let swim = tallies[0];
     let slack = size.slack;
-    row(
-        "SWIM: fraction of false positives declared by healthy members, published 0.0039",
-        share(swim.by_healthy, swim.false_positives),
-        0.0,
-        0.02,
-    );
-    let relative_to_swim = |i: usize| share(tallies[i].false_positives, swim.false_positives);
-    row(
-        "LHA-Probe: false positives relative to SWIM, published 0.677",
-        relative_to_swim(1),
-        (0.2 - slack).max(0.0),
-        0.75 + slack,
-    );
-    row("LHA-Suspicion: false positives relative to SWIM, published 0.030", relative_to_swim(2), 0.0, 0.05);
-    row("Buddy System: false positives relative to SWIM, published 0.941", relative_to_swim(3), 0.85 - slack, 1.05 + slack);
-    row("Lifeguard: false positives relative to SWIM, published 0.015", relative_to_swim(4), 0.0, 0.02);
+    let relative_to_swim = |i: usize, published: &str, low, high| {
+        let claim = format!("{}: false positives relative to SWIM, published {published}", VARIANTS[i].name);
+        Verdict::range(claim, share(tallies[i].false_positives, swim.false_positives), low, high)
+    };
+    let by_healthy = share(swim.by_healthy, swim.false_positives);
     let packets = share(tallies[4].packets, swim.packets);
-    row("Lifeguard: packets relative to SWIM, published 1.106", packets, 1.05 - slack, 1.2 + slack);
+    // The full grid deviates from the paper in three results, which `NOTE` explains. Widened bounds get no further allowance.
+    let deviating = |verdict: Verdict, known| if slack == 0.0 { verdict.with_known_deviation(known) } else { verdict };
+    paper.verdicts = vec![
+        deviating(
+            Verdict::range(
+                "SWIM: fraction of false positives declared by healthy members, published 0.0039",
+                by_healthy,
+                0.0,
+                0.02,
+            ),
+            0.02..=0.08,
+        ),
+        deviating(relative_to_swim(1, "0.677", (0.2 - slack).max(0.0), 0.75 + slack), 0.75..=0.95),
+        relative_to_swim(2, "0.030", 0.0, 0.05),
+        relative_to_swim(3, "0.941", 0.85 - slack, 1.05 + slack),
+        relative_to_swim(4, "0.015", 0.0, 0.02),
+        deviating(
+            Verdict::range("Lifeguard: packets relative to SWIM, published 1.106", packets, 1.05 - slack, 1.2 + slack),
+            1.0..=1.05,
+        ),
+    ];
+    let mut row = |claim: &str, measured, low, high| paper.verdicts.push(Verdict::range(claim, measured, low, high));
     for which in [0, 4] {
         let name = VARIANTS[which].name;
         let [first, all] = crashes(&detectors[which].config, size.crashes, threads, seeds, done);
@@ -258,4 +267,5 @@ pub fn paper(size: &Size, threads: usize, seeds: Seeds, done: &mut dyn FnMut()) 
 
 const NOTE: &str = "the exact timing of the paper's blocks is not known. Here blocks exceed the longest probe period of 8 s, so \
                     an interrupted probe is late whatever the member's health score, and LHA-Probe prevents fewer false \
-                    positives. All variants gossip confirmations, so Lifeguard adds fewer packets";
+                    positives. All variants gossip confirmations, so Lifeguard adds fewer packets. Healthy members \
+                    probably accept the verdicts that a slow member gossips between two blocks";

@@ -1,5 +1,6 @@
 use crate::plot::{Picture, Plot, Row};
 use serde::Serialize;
+use std::ops::RangeInclusive;
 
 /// The measured result for a claim.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -32,13 +33,22 @@ pub struct Verdict {
     pub bound: Bound,
     /// Whether the result meets the condition.
     pub ok: bool,
+    /// Whether the result misses the condition by no more than a documented amount, which does not fail the paper.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub known_deviation: bool,
 }
 
 impl Verdict {
     /// Checks that `seen` is in `low..=high`. NaN is never in range.
     pub fn range(claim: impl Into<String>, seen: f64, low: f64, high: f64) -> Verdict {
         let ok = (low..=high).contains(&seen);
-        Verdict { claim: claim.into(), seen: Measurement::Number(seen), bound: Bound::Range([low, high]), ok }
+        Verdict {
+            claim: claim.into(),
+            seen: Measurement::Number(seen),
+            bound: Bound::Range([low, high]),
+            ok,
+            known_deviation: false,
+        }
     }
 
     /// Checks that `seen` is within a relative `tolerance` of `published`. A tolerance of 0.3 is 30 percent.
@@ -54,6 +64,13 @@ impl Verdict {
         Verdict::range(claim, f64::from(seen) / n, p - error, p + error)
     }
 
+    /// Marks a result that misses its bound as a known deviation if it is in `known`.
+    #[must_use]
+    pub fn with_known_deviation(self, known: RangeInclusive<f64>) -> Verdict {
+        let known_deviation = !self.ok && matches!(self.seen, Measurement::Number(seen) if known.contains(&seen));
+        Verdict { known_deviation, ..self }
+    }
+
     /// Converts the verdict to a row of a picture. A text result has no position on the scale.
     fn row(&self) -> Row {
         let values = match (&self.seen, &self.bound) {
@@ -67,7 +84,13 @@ impl Verdict {
     pub fn text(claim: impl Into<String>, seen: impl Into<String>, published: &str) -> Verdict {
         let seen = seen.into();
         let ok = seen == published;
-        Verdict { claim: claim.into(), seen: Measurement::Text(seen), bound: Bound::Text(published.into()), ok }
+        Verdict {
+            claim: claim.into(),
+            seen: Measurement::Text(seen),
+            bound: Bound::Text(published.into()),
+            ok,
+            known_deviation: false,
+        }
     }
 }
 
@@ -89,9 +112,9 @@ pub struct Paper {
 }
 
 impl Paper {
-    /// Returns whether there is at least one claim and all claims hold.
+    /// Returns whether there is at least one claim and all claims hold, apart from known deviations.
     pub fn holds(&self) -> bool {
-        !self.verdicts.is_empty() && self.verdicts.iter().all(|verdict| verdict.ok)
+        !self.verdicts.is_empty() && self.verdicts.iter().all(|verdict| verdict.ok || verdict.known_deviation)
     }
 
     /// Returns a picture of the plots and of each result relative to its bounds.

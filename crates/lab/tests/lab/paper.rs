@@ -404,6 +404,15 @@ mod verdict {
     }
 
     #[test]
+    fn known_deviation_passes_but_a_larger_or_opposite_one_fails() {
+        for (seen, ok, holds) in [(2.0, true, true), (2.5, false, true), (3.1, false, false), (0.9, false, false)] {
+            let verdict = Verdict::range("a", seen, 1.0, 2.0).with_known_deviation(2.0..=3.0);
+            assert_eq!((verdict.ok, verdict.known_deviation), (ok, holds && !ok), "{seen}");
+            assert_eq!(Paper { verdicts: vec![verdict], ..Paper::default() }.holds(), holds, "{seen}");
+        }
+    }
+
+    #[test]
     fn paper_holds_only_if_it_has_claims_and_all_hold() {
         let mut paper = Paper::default();
         assert!(!paper.holds());

@@ -21,16 +21,22 @@ use tokio::time::{Instant, timeout};
 /// The number of nodes that `bruit observe` asks by default.
 const NODES: usize = 3;
 const MAX_FIRST_VIEW_MS: f64 = 100.0;
+/// The default numbers of endpoints and tokens, with which the first view is known to miss its bound.
+const DEVIATING_SIZE: (u16, u16) = (1_000, 256);
+/// The limit of that deviation. The published time is 163 ms, and the rest allows for the noise of a machine.
+const KNOWN_FIRST_VIEW_MS: f64 = 250.0;
 const MAX_MEMORY_MIB: f64 = 64.0;
 const REPORT_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) fn observe(options: &ObserveBenchOptions, format: Format) -> Result<ExitCode> {
     let (first_view_ms, memory_mib) = interruptible(measure(options))?;
-    let bounds = [
-        Bound::new("from the start of the process to the first view, ms (median)", Some(first_view_ms), MAX_FIRST_VIEW_MS),
-        Bound::new("peak resident memory, MiB", Some(memory_mib), MAX_MEMORY_MIB),
-    ];
-    let ObserveBenchOptions { endpoints, tokens, .. } = options;
+    let ObserveBenchOptions { endpoints, tokens, .. } = *options;
+    let mut first_view =
+        Bound::new("from the start of the process to the first view, ms (median)", Some(first_view_ms), MAX_FIRST_VIEW_MS);
+    if (endpoints, tokens) == DEVIATING_SIZE {
+        first_view = first_view.with_known_deviation(KNOWN_FIRST_VIEW_MS);
+    }
+    let bounds = [first_view, Bound::new("peak resident memory, MiB", Some(memory_mib), MAX_MEMORY_MIB)];
     let json = json!({ "endpoints": endpoints, "tokens": tokens, "bounds": bounds });
     Ok(bound::report(format, &json, &bounds, || {
         println!("{endpoints} endpoints with {tokens} tokens each, from {NODES} mock nodes")

@@ -33,7 +33,8 @@ pub(crate) enum Bench {
     Services(ServicesBenchOptions),
     /// Measure how soon `bruit observe` prints a large Cassandra cluster, and its memory.
     ///
-    /// Observes mock nodes on loopback. Needs Linux. Exits 1 if a measurement exceeds its bound.
+    /// Observes mock nodes on loopback. Needs Linux. Exits 1 if a measurement exceeds its bound. At the default size, a first
+    /// view within 250 ms is reported as a known deviation from the bound of 100 ms, and does not fail.
     Observe(ObserveBenchOptions),
     /// Measure the traffic and latency of simulated agents, with all their protocols.
     Stack(StackOptions),

@@ -62,7 +62,8 @@ pub(crate) enum Lab {
     Article(ArticleOptions),
     /// Reproduce published experiments.
     ///
-    /// Compares the results with the published ones. Exits 1 if one is outside its bound.
+    /// Compares the results with the published ones. Exits 1 if one is outside its bound, unless it is marked as a known
+    /// deviation.
     Paper(PaperOptions),
     /// Serve a web page that animates simulations.
     ///

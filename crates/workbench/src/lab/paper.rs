@@ -160,8 +160,12 @@ pub(crate) fn verdict_lines(verdicts: &[Verdict], indent: &str, header: Option<[
     if let Some(header) = header {
         table.row(header);
     }
-    for Verdict { claim, seen, bound, ok } in verdicts {
-        let status = if *ok { "ok" } else { "MISSED" };
+    for Verdict { claim, seen, bound, ok, known_deviation } in verdicts {
+        let status = match (ok, known_deviation) {
+            (true, _) => "ok",
+            (false, true) => "known deviation",
+            (false, false) => "MISSED",
+        };
         match (seen, bound) {
             (Measurement::Number(seen), Bound::Range([low, high])) => {
                 table.row([format!("{indent}{claim}"), format!("{seen:.5}"), format!("{low:.5}..{high:.5}"), status.into()]);
