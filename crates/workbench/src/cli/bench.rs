@@ -11,15 +11,18 @@ pub(crate) enum Bench {
     ///
     /// Runs both in turns on loopback, encrypted and persistent, and measures a cold start, idle cost, an event, a joiner and a
     /// crash. Needs Linux. Without `serf` on the PATH, only bruit is measured.
+    #[command(after_long_help = include_str!("methods/serf.txt"))]
     Serf(SerfOptions),
     /// Compare replicated writes with etcd, and request forwarding with nginx.
     ///
     /// Runs real processes on loopback. Needs Linux. `etcd` and `nginx` are skipped if they are not installed.
+    #[command(after_long_help = include_str!("methods/requests.txt"))]
     Requests(RequestsOptions),
     /// Compare the time until all agents have answered a query with Serf.
     ///
     /// Runs both in turns on loopback, encrypted and persistent, with the same handler script on every agent. Needs Linux.
     /// Without `serf` on the PATH, only bruit is measured.
+    #[command(after_long_help = include_str!("methods/query.txt"))]
     Query(QueryBenchOptions),
     /// Measure a key rotation in a cluster of agents that deliver events.
     ///
@@ -30,24 +33,30 @@ pub(crate) enum Bench {
     /// Runs both in turns on loopback, encrypted and persistent, and measures DNS throughput, memory, lookups in a large
     /// catalog, and the time until a failed check or a crashed host leaves DNS. Needs Linux. Without `consul` on the PATH or
     /// --consul, only bruit is measured.
+    #[command(after_long_help = include_str!("methods/services.txt"))]
     Services(ServicesBenchOptions),
     /// Measure how soon `bruit observe` prints a large Cassandra cluster, and its memory.
     ///
     /// Observes mock nodes on loopback. Needs Linux. Exits 1 if a measurement exceeds its bound. At the default size, a first
     /// view within 250 ms is reported as a known deviation from the bound of 100 ms, and does not fail.
+    #[command(after_long_help = include_str!("methods/observe.txt"))]
     Observe(ObserveBenchOptions),
     /// Measure the traffic and latency of simulated agents, with all their protocols.
+    #[command(after_long_help = include_str!("methods/stack.txt"))]
     Stack(StackOptions),
     /// Simulate a cold start, a rolling restart and a mass failure of many agents.
     ///
     /// Exits 1 if the cluster does not converge, or if a running node is declared dead.
+    #[command(after_long_help = include_str!("methods/scale.txt"))]
     Scale(ScaleOptions),
     /// Measure join time, idle traffic, event latency and crash detection of library nodes.
     ///
     /// Runs a cluster on loopback sockets, or in the simulator with --virtual. The nodes have no endpoint state, key-value store
     /// or aggregates; `bench serf` and `bench stack` measure agents.
+    #[command(after_long_help = include_str!("methods/cluster.txt"))]
     Cluster(ClusterOptions),
     /// Measure the simulator's speed and memory per node.
+    #[command(after_long_help = include_str!("methods/lab.txt"))]
     Lab(LabOptions),
     /// Measure the idle traffic and propagation time of endpoint state.
     ///
@@ -56,27 +65,33 @@ pub(crate) enum Bench {
     /// Measure the latency and traffic of aggregate queries.
     ///
     /// Exits 1 if a measurement exceeds its bound.
+    #[command(after_long_help = include_str!("methods/aggregate.txt"))]
     Aggregate(AggregateOptions),
     /// Measure key-value replication latency, throughput and bootstrap time.
     ///
     /// Exits 1 if the memory per entry exceeds its bound.
+    #[command(after_long_help = include_str!("methods/kv.txt"))]
     Kv(KvBenchOptions),
     /// Measure idle traffic and event latency with partial membership.
     ///
     /// Exits 1 if a measurement exceeds its bound.
+    #[command(after_long_help = include_str!("methods/overlay.txt"))]
     Overlay(OverlayBenchOptions),
     /// Measure the cost and convergence time of ring changes, and forwarding latency.
     ///
     /// Exits 1 if a measurement exceeds its bound.
+    #[command(after_long_help = include_str!("methods/ring.txt"))]
     Ring(RingBenchOptions),
     /// Measure an agent's idle resource use, and its API latency in a large cluster.
     ///
     /// Exits 1 if the idle agent's anonymous memory exceeds its bound.
+    #[command(after_long_help = include_str!("methods/agent.txt"))]
     Agent(BenchAgentOptions),
     /// Check event delivery under a steady load.
     ///
     /// Every agent sends events at a steady rate. Prints how many each one sent, delivered and missed. Exits 1 if an event was
     /// missed or delivered twice.
+    #[command(after_long_help = include_str!("methods/events.txt"))]
     Events(BenchEventsOptions),
 }
 
