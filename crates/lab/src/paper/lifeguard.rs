@@ -230,28 +230,19 @@ pub fn paper(size: &Size, threads: usize, seeds: Seeds, done: &mut dyn FnMut()) 
         let claim = format!("{}: false positives relative to SWIM, published {published}", VARIANTS[i].name);
         Verdict::range(claim, share(tallies[i].false_positives, swim.false_positives), low, high)
     };
-    let by_healthy = share(swim.by_healthy, swim.false_positives);
-    let packets = share(tallies[4].packets, swim.packets);
+    let claim = "SWIM: fraction of false positives declared by healthy members, published 0.0039";
+    let by_healthy = Verdict::range(claim, share(swim.by_healthy, swim.false_positives), 0.0, 0.02);
+    let claim = "Lifeguard: packets relative to SWIM, published 1.106";
+    let packets = Verdict::range(claim, share(tallies[4].packets, swim.packets), 1.05 - slack, 1.2 + slack);
     // The full grid deviates from the paper in three results, which `NOTE` explains. Widened bounds get no further allowance.
     let deviating = |verdict: Verdict, known| if slack == 0.0 { verdict.with_known_deviation(known) } else { verdict };
     paper.verdicts = vec![
-        deviating(
-            Verdict::range(
-                "SWIM: fraction of false positives declared by healthy members, published 0.0039",
-                by_healthy,
-                0.0,
-                0.02,
-            ),
-            0.02..=0.08,
-        ),
+        deviating(by_healthy, 0.02..=0.08),
         deviating(relative_to_swim(1, "0.677", (0.2 - slack).max(0.0), 0.75 + slack), 0.75..=0.95),
         relative_to_swim(2, "0.030", 0.0, 0.05),
         relative_to_swim(3, "0.941", 0.85 - slack, 1.05 + slack),
         relative_to_swim(4, "0.015", 0.0, 0.02),
-        deviating(
-            Verdict::range("Lifeguard: packets relative to SWIM, published 1.106", packets, 1.05 - slack, 1.2 + slack),
-            1.0..=1.05,
-        ),
+        deviating(packets, 1.0..=1.05),
     ];
     let mut row = |claim: &str, measured, low, high| paper.verdicts.push(Verdict::range(claim, measured, low, high));
     for which in [0, 4] {

@@ -39,16 +39,14 @@ pub struct Verdict {
 }
 
 impl Verdict {
+    fn new(claim: String, seen: Measurement, bound: Bound, ok: bool) -> Verdict {
+        Verdict { claim, seen, bound, ok, known_deviation: false }
+    }
+
     /// Checks that `seen` is in `low..=high`. NaN is never in range.
     pub fn range(claim: impl Into<String>, seen: f64, low: f64, high: f64) -> Verdict {
         let ok = (low..=high).contains(&seen);
-        Verdict {
-            claim: claim.into(),
-            seen: Measurement::Number(seen),
-            bound: Bound::Range([low, high]),
-            ok,
-            known_deviation: false,
-        }
+        Verdict::new(claim.into(), Measurement::Number(seen), Bound::Range([low, high]), ok)
     }
 
     /// Checks that `seen` is within a relative `tolerance` of `published`. A tolerance of 0.3 is 30 percent.
@@ -84,13 +82,7 @@ impl Verdict {
     pub fn text(claim: impl Into<String>, seen: impl Into<String>, published: &str) -> Verdict {
         let seen = seen.into();
         let ok = seen == published;
-        Verdict {
-            claim: claim.into(),
-            seen: Measurement::Text(seen),
-            bound: Bound::Text(published.into()),
-            ok,
-            known_deviation: false,
-        }
+        Verdict::new(claim.into(), Measurement::Text(seen), Bound::Text(published.into()), ok)
     }
 }
 
