@@ -1,7 +1,6 @@
 //! `bruit config`: validates or shows the settings that an agent would start with.
 
 use crate::cli::Format;
-use crate::output;
 use anyhow::Result;
 use bruit_daemon::BAD_CONFIG;
 use bruit_daemon::settings::listing::{self, to_json, to_toml};
@@ -19,10 +18,7 @@ pub(crate) fn validate(options: &AgentOptions, agent: Option<&str>, format: Form
             for obstacle in loaded.local_obstacles() {
                 eprintln!("warning: an agent would not start on this machine as this user: {obstacle}");
             }
-            match format {
-                Format::Text => println!("the settings are valid"),
-                Format::Json => output::json(&json!({ "valid": true, "faults": [] })),
-            }
+            format.print(&json!({ "valid": true, "faults": [] }), || println!("the settings are valid"));
             Ok(ExitCode::SUCCESS)
         }
         Err(faults) => Ok(report_errors(&faults, format)),
@@ -35,12 +31,7 @@ fn print_warnings(loaded: &Loaded) {
 }
 
 fn report_errors(faults: &Faults, format: Format) -> ExitCode {
-    match format {
-        Format::Text => eprintln!("{faults}"),
-        Format::Json => {
-            output::json(&json!({ "valid": false, "faults": listing::faults(faults) }));
-        }
-    }
+    format.print(&json!({ "valid": false, "faults": listing::faults(faults) }), || eprintln!("{faults}"));
     ExitCode::from(BAD_CONFIG)
 }
 
@@ -53,9 +44,6 @@ pub(crate) fn show(options: &AgentOptions, origin: bool, format: Format) -> Resu
         Err(faults) => return Ok(report_errors(&faults, format)),
     };
     print_warnings(&loaded);
-    match format {
-        Format::Json => output::json(&to_json(&loaded, origin)),
-        Format::Text => print!("{}", to_toml(&to_json(&loaded, true), origin)),
-    }
+    format.print(&to_json(&loaded, origin), || print!("{}", to_toml(&to_json(&loaded, true), origin)));
     Ok(ExitCode::SUCCESS)
 }

@@ -10,19 +10,13 @@ use std::process::ExitCode;
 
 pub(crate) fn version(format: Format) {
     let version = env!("CARGO_PKG_VERSION");
-    match format {
-        Format::Text => println!("bruit {version}"),
-        Format::Json => json(&serde_json::json!({ "name": "bruit", "version": version })),
-    }
+    format.print(&serde_json::json!({ "name": "bruit", "version": version }), || println!("bruit {version}"));
 }
 
 /// Prints a generated text. As JSON it is the only field of an object.
 fn document(field: &str, text: &[u8], format: Format) {
     let text = String::from_utf8_lossy(text);
-    match format {
-        Format::Text => print!("{text}"),
-        Format::Json => json(&serde_json::json!({ field: text })),
-    }
+    format.print(&serde_json::json!({ field: text }), || print!("{text}"));
 }
 
 /// Prints the completion script for a shell.

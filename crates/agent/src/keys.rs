@@ -39,10 +39,7 @@ pub(crate) fn list(file: &Path, format: Format) -> Result<ExitCode> {
 
 fn show(keys: &KeyRing, format: Format) {
     let ids = ids(keys);
-    match format {
-        Format::Json => output::json(&serde_json::json!({ "keys": ids })),
-        Format::Text => print(ids.iter().map(String::as_str)),
-    }
+    format.print(&serde_json::json!({ "keys": ids }), || print(ids.iter().map(String::as_str)));
 }
 
 /// Prints one id per line, and marks the first key as the one that encrypts.

@@ -2,7 +2,6 @@
 
 use crate::cli::{Format, Tokens};
 use crate::files::{self, UnusableFile};
-use crate::output;
 use anyhow::{Context, Result, ensure};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -21,16 +20,12 @@ pub(crate) fn run(Tokens::Generate { name, scopes, out }: Tokens, format: Format
     files::create_secret(&out, format!("{secret}\n").as_bytes()).context(UnusableFile::new("write", &out))?;
     let token = Token { name, hash: TokenHash::of(secret.as_bytes()), scopes };
     let entry = listing::token_table(&token);
-    match format {
-        Format::Text => {
-            print!("{entry}");
-            eprintln!("bruit: the token is in {}; add its entry to the end of the agent's settings, and reload", out.display());
-        }
-        Format::Json => {
-            let scopes: Vec<String> = token.scopes.iter().map(ToString::to_string).collect();
-            let (hash, file) = (token.hash.to_string(), out.to_string_lossy());
-            output::json(&json!({ "name": token.name, "hash": hash, "scopes": scopes, "file": file, "entry": entry }));
-        }
-    }
+    let scopes: Vec<String> = token.scopes.iter().map(ToString::to_string).collect();
+    let file = out.to_string_lossy();
+    let result = json!({ "name": token.name, "hash": token.hash.to_string(), "scopes": scopes, "file": file, "entry": entry });
+    format.print(&result, || {
+        print!("{entry}");
+        eprintln!("bruit: the token is in {file}; add its entry to the end of the agent's settings, and reload");
+    });
     Ok(ExitCode::SUCCESS)
 }

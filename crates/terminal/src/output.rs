@@ -38,6 +38,16 @@ pub enum Format {
     Json,
 }
 
+impl Format {
+    /// Prints `result` as JSON, or calls `print_text`.
+    pub fn print(self, result: &impl Serialize, print_text: impl FnOnce()) {
+        match self {
+            Format::Json => json(result),
+            Format::Text => print_text(),
+        }
+    }
+}
+
 /// The status that a shell reports for a process that SIGPIPE ended.
 const BROKEN_PIPE: i32 = 141;
 
@@ -87,14 +97,14 @@ pub fn colours(stream: &impl IsTerminal) -> bool {
     is_interactive(stream) && std::env::var_os("NO_COLOR").is_none_or(|set| set.is_empty())
 }
 
-/// Returns a progress bar, which is hidden unless standard error is a terminal.
+/// Returns a progress bar, which is hidden unless standard error is a terminal. It is erased when dropped.
 pub fn progress(steps: u64, label: &'static str) -> ProgressBar {
     let target = if is_interactive(&std::io::stderr()) { ProgressDrawTarget::stderr() } else { ProgressDrawTarget::hidden() };
     let style = ProgressStyle::with_template("{prefix} {bar:30} {pos}/{len} {msg}").expect("a valid template");
     ProgressBar::with_draw_target(Some(steps), target).with_style(style).with_prefix(label)
 }
 
-/// Returns a line for the state of a wait, with the elapsed time. It is hidden like [`progress`], and is erased when dropped.
+/// Returns a line for the state of a wait, with the elapsed time. It is hidden and erased like [`progress`].
 pub fn spinner() -> ProgressBar {
     let style = ProgressStyle::with_template("{spinner} {elapsed} {wide_msg}").expect("a valid template");
     progress(0, "").with_style(style)

@@ -34,7 +34,6 @@ use indicatif::ProgressBar;
 use serde::Serialize;
 use std::process::ExitCode;
 use std::time::Duration;
-use tokio::runtime::Runtime;
 
 pub(crate) fn run(command: Bench, format: Format) -> Result<ExitCode> {
     if cfg!(debug_assertions) {
@@ -67,10 +66,7 @@ fn cluster(options: &ClusterOptions, format: Format) -> Result<ExitCode> {
         return soak(options, span, format);
     }
     let figures = if options.simulated { in_simulator(options) } else { sockets::measure(options)? };
-    match format {
-        Format::Json => output::json(&figures),
-        Format::Text => spreads(&format!("{} nodes, {} trials", figures.nodes, figures.trials), &figures).print(),
-    }
+    format.print(&figures, || spreads(&format!("{} nodes, {} trials", figures.nodes, figures.trials), &figures).print());
     Ok(ExitCode::SUCCESS)
 }
 
@@ -89,27 +85,22 @@ fn lab_options(options: &ClusterOptions) -> Options {
 
 fn in_simulator(options: &ClusterOptions) -> Figures {
     let bar = progress(options.trials.into(), "trials");
-    let figures = bench::measure(&lab_options(options), |_| bar.inc(1));
-    bar.finish_and_clear();
-    figures
+    bench::measure(&lab_options(options), |_| bar.inc(1))
 }
 
 fn soak(options: &ClusterOptions, span: Duration, format: Format) -> Result<ExitCode> {
     let bar = progress(span.as_secs() / 60, "virtual minutes");
     let soak = bench::soak(&lab_options(options), span, |passed| bar.set_position(passed.as_secs() / 60));
     bar.finish_and_clear();
-    match format {
-        Format::Json => output::json(&soak),
-        Format::Text => {
-            let mut table = Table::new(&[Align::Left, Align::Right, Align::Left]);
-            table.row(["nodes", &soak.nodes.to_string()]);
-            table.row(["virtual hours", &format!("{:.1}", soak.hours)]);
-            table.row(["false deaths/hour", &format!("{:.2}", soak.false_deaths), &format!("(worst hour {})", soak.worst_hour)]);
-            table.row(["bytes/node/s", &format!("{:.1}", soak.bytes_per_node_s)]);
-            table.row(["packets/node/s", &format!("{:.2}", soak.packets_per_node_s)]);
-            table.print();
-        }
-    }
+    format.print(&soak, || {
+        let mut table = Table::new(&[Align::Left, Align::Right, Align::Left]);
+        table.row(["nodes", &soak.nodes.to_string()]);
+        table.row(["virtual hours", &format!("{:.1}", soak.hours)]);
+        table.row(["false deaths/hour", &format!("{:.2}", soak.false_deaths), &format!("(worst hour {})", soak.worst_hour)]);
+        table.row(["bytes/node/s", &format!("{:.1}", soak.bytes_per_node_s)]);
+        table.row(["packets/node/s", &format!("{:.2}", soak.packets_per_node_s)]);
+        table.print();
+    });
     Ok(ExitCode::SUCCESS)
 }
 
@@ -133,11 +124,6 @@ fn spread_table(title: &str, rows: impl Iterator<Item = (String, Spread)>) -> Ta
 /// Formats a measurement. `None` stands for a timeout.
 fn cell(value: Option<f64>) -> String {
     value.map_or("never".into(), |value| format!("{value:.1}"))
-}
-
-/// Builds a single-threaded runtime, like the agent's.
-fn runtime() -> std::io::Result<Runtime> {
-    tokio::runtime::Builder::new_current_thread().enable_all().build()
 }
 
 /// Advances `bar` to the step `name`.

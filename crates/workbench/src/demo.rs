@@ -40,8 +40,7 @@ const MAX_PENDING_COMMANDS: usize = 16;
 
 pub(crate) fn run(options: &DemoOptions, format: Format) -> Result<ExitCode> {
     let terminal = !options.script && format == Format::Text && output::is_interactive(&std::io::stdout());
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    runtime.block_on(async {
+    crate::runtime()?.block_on(async {
         let (stage, first, now) = start(options).await?;
         match (terminal, &options.http) {
             (true, at) => serve_with_terminal(stage, now, options, at.as_deref().unwrap_or(DEFAULT_PAGE_ADDRESS)).await,
@@ -89,10 +88,7 @@ async fn serve_headless(stage: Stage, first: SceneResult, options: &DemoOptions,
     let commands = mpsc::channel(MAX_PENDING_COMMANDS);
     let state = server::AppState { observer: stage.cluster.observer.clone(), commands: commands.0 };
     let (_server, at) = server::serve(at, state).await?;
-    match format {
-        Format::Json => output::json(&json!({ "page": format!("http://{at}/") })),
-        Format::Text => println!("page http://{at}/"),
-    }
+    format.print(&json!({ "page": format!("http://{at}/") }), || println!("page http://{at}/"));
     print(&first, format).await;
     let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
     tokio::select! {

@@ -23,3 +23,8 @@ impl Simulation {
         }
     }
 }
+
+/// Builds a single-threaded runtime, like the agent's.
+fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
+    tokio::runtime::Builder::new_current_thread().enable_all().build()
+}

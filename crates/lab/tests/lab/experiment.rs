@@ -334,6 +334,12 @@ fn full_stack_rejects_large_clusters_and_root_crashes() {
     assert!(invalid(&Experiment { crash: Some(Crash::Root { ppm: 1 }), ..SMALL }).contains("events has no send loop"));
 }
 
+#[test]
+fn percentages_become_parts_per_million() {
+    let parsed = ["5", "0.5%", "101", "-1", "x"].map(|text| text.parse().ok());
+    assert_eq!(parsed, [Some(Share(50_000)), Some(Share(5_000)), None, None, None]);
+}
+
 mod aggregation {
     use super::FAULT_FREE;
 

@@ -1,7 +1,7 @@
 //! `bruit bench agent`: measures an agent process's resource use when idle, and its response times in a large cluster.
 
 use super::bound::{self, Bound};
-use super::child::{Child, Workspace};
+use super::child::{Child, Workspace, interruptible};
 use super::client::{ApiClient, Subscriber};
 use super::loopback::{self, SETTLE_TIME};
 use super::{percentile, step};
@@ -11,6 +11,8 @@ use crate::text::Table;
 use anyhow::{Context, Result, bail};
 use bruit::{Node, Profile};
 use bruit_daemon::process;
+use futures_util::future::try_join_all;
+use hyper::body::Bytes;
 use indicatif::ProgressBar;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -29,6 +31,8 @@ const JOIN_BATCH: usize = 250;
 const TIMEOUT: Duration = Duration::from_secs(300);
 /// The number of concurrent HTTP clients.
 const CLIENTS: usize = 4;
+/// The path that the clients request in a closed loop.
+const MEMBERS: &str = "/v1/members";
 const SUBSCRIBERS: usize = 100;
 /// The number of events that are sent to the subscribers, one at a time.
 const EVENTS: usize = 100;
@@ -71,14 +75,10 @@ struct Busy {
 pub(crate) fn agent(options: &BenchAgentOptions, format: Format) -> Result<ExitCode> {
     bruit_http::raise_descriptors();
     let bar = progress(STEPS, "steps");
-    let figures = super::child::interruptible(measure(options, &bar))?;
+    let figures = interruptible(async { Ok(Figures { idle: idle(options, &bar).await?, busy: busy(options, &bar).await? }) })?;
     bar.finish_and_clear();
     let bound = Bound::new("anonymous MiB of an idle agent", Some(figures.idle.anonymous_mib), MAX_ANONYMOUS_MIB);
     Ok(bound::report(format, &figures, &[bound], || print(&figures)))
-}
-
-async fn measure(options: &BenchAgentOptions, bar: &ProgressBar) -> Result<Figures> {
-    Ok(Figures { idle: idle(options, bar).await?, busy: busy(options, bar).await? })
 }
 
 /// Starts a converged cluster of `n` nodes in this process. The nodes join in batches, each through a member of the previous
@@ -154,48 +154,25 @@ async fn busy(options: &BenchAgentOptions, bar: &ProgressBar) -> Result<Busy> {
     let (rss_mib, anonymous_mib) = process::memory_mib(child.id())?;
     step(bar, "requests");
     let socket = workspace.socket(NAME);
-    let (mut latencies, answer_bytes) = measure_requests(&socket, options.asked).await?;
+    let end = Instant::now() + options.asked;
+    let run_client = async |_| workspace.api(NAME).await?.time_requests(end, |_| ("GET", MEMBERS.into(), Bytes::new())).await;
+    let mut latencies = try_join_all((0..CLIENTS).map(&run_client)).await?.concat();
+    let answer_bytes = workspace.api(NAME).await?.get(MEMBERS).await?.len();
     step(bar, "streams");
     // Use a separate thread: the members also process the events, which would delay the subscribers.
-    let mut streamed = tokio::task::spawn_blocking(move || super::runtime()?.block_on(measure_streams(&socket))).await??;
+    let mut streamed = tokio::task::spawn_blocking(move || crate::runtime()?.block_on(measure_streams(&socket))).await??;
     Ok(Busy {
         members: options.members,
         rss_mib,
         anonymous_mib,
         requests_per_s: latencies.len() as f64 / options.asked.as_secs_f64(),
-        request_p50_ms: percentile(&mut latencies, 50),
-        request_p99_ms: percentile(&mut latencies, 99),
+        request_p50_ms: percentile(&mut latencies, 50) / 1e3,
+        request_p99_ms: percentile(&mut latencies, 99) / 1e3,
         answer_bytes,
         subscribers: SUBSCRIBERS,
         stream_all_p50_ms: percentile(&mut streamed, 50),
         stream_all_p99_ms: percentile(&mut streamed, 99),
     })
-}
-
-/// Requests the member list from concurrent clients in a closed loop. Returns each latency in milliseconds, and the response
-/// size.
-async fn measure_requests(socket: &Path, span: Duration) -> Result<(Vec<f64>, usize)> {
-    let end = Instant::now() + span;
-    let mut clients = Vec::new();
-    for _ in 0..CLIENTS {
-        let mut api = ApiClient::connect(socket).await?;
-        clients.push(tokio::spawn(async move {
-            let (mut latencies, mut size) = (Vec::new(), 0);
-            while Instant::now() < end {
-                let start = Instant::now();
-                size = api.get("/v1/members").await?.len();
-                latencies.push(start.elapsed().as_secs_f64() * 1e3);
-            }
-            anyhow::Ok((latencies, size))
-        }));
-    }
-    let (mut all, mut size) = (Vec::new(), 0);
-    for client in clients {
-        let (latencies, bytes) = client.await??;
-        all.extend(latencies);
-        size = bytes;
-    }
-    Ok((all, size))
 }
 
 /// Returns, for each event, the milliseconds until all subscribers received it.

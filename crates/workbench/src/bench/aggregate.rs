@@ -30,39 +30,23 @@ struct Sockets {
     event_wait_all_ms: Spread,
 }
 
-/// The measurements and their bounds.
-#[derive(Debug, Serialize)]
-struct Report<F> {
-    #[serde(flatten)]
-    figures: F,
-    bounds: Vec<Bound>,
-}
-
 /// Runs `bench aggregate`. Exits 1 if a bound is exceeded.
 pub(crate) fn aggregate(options: &AggregateOptions, format: Format) -> Result<ExitCode> {
     if options.simulated {
         let figures = in_simulator(options);
-        let bounds = bounds(&figures);
-        return Ok(report(Report { figures, bounds }, format));
+        return Ok(bound::report_with_bounds(format, &figures, &bounds(&figures), || spreads("", &figures).print()));
     }
-    let runtime = super::runtime()?;
-    let figures = runtime.block_on(on_sockets(options))?;
+    let figures = crate::runtime()?.block_on(on_sockets(options))?;
     // Absolute times depend on the machine, but their ratio does not.
     let ratio = figures.asked_ms.median.zip(figures.event_wait_all_ms.median).map(|(queries, event)| queries / event);
-    let bounds = vec![Bound::new("query latency relative to an event acknowledged by all members", ratio, 0.5)];
-    Ok(report(Report { figures, bounds }, format))
-}
-
-fn report<F: Serialize>(report: Report<F>, format: Format) -> ExitCode {
-    bound::report(format, &report, &report.bounds, || spreads("", &report.figures).print())
+    let bounds = [Bound::new("query latency relative to an event acknowledged by all members", ratio, 0.5)];
+    Ok(bound::report_with_bounds(format, &figures, &bounds, || spreads("", &figures).print()))
 }
 
 fn in_simulator(options: &AggregateOptions) -> Figures {
     let bar = progress(lab::STEPS, "steps");
     let options = Options { trials: options.trials, seed: options.seed, threads: output::threads() };
-    let figures = lab::measure(&options, &|name| super::step(&bar, name));
-    bar.finish_and_clear();
-    figures
+    lab::measure(&options, &|name| super::step(&bar, name))
 }
 
 fn bounds(figures: &Figures) -> Vec<Bound> {
@@ -102,6 +86,5 @@ async fn on_sockets(options: &AggregateOptions) -> Result<Sockets> {
         node.event_wait(Filter::all(), "bench", [], Coverage::All, TIMEOUT).await?;
         events.push(start.elapsed().as_secs_f64() * 1e3);
     }
-    bar.finish_and_clear();
     Ok(Sockets { asked_ms: Spread::of(queries), event_wait_all_ms: Spread::of(events) })
 }

@@ -42,16 +42,29 @@ impl Bound {
 
 /// Prints `json`, or calls `print_figures` and prints the bounds. Returns 1 if a bound was missed unexpectedly.
 pub(super) fn report(format: Format, json: &impl Serialize, bounds: &[Bound], print_figures: impl FnOnce()) -> ExitCode {
-    match format {
-        Format::Json => output::json(json),
-        Format::Text => {
-            print_figures();
-            for bound in bounds {
-                bound.print();
-            }
+    format.print(json, || {
+        print_figures();
+        for bound in bounds {
+            bound.print();
         }
-    }
+    });
     output::exit_code(bounds.iter().all(|bound| bound.kept || bound.known_deviation))
+}
+
+/// Like [`report`], and adds the bounds to the JSON output.
+pub(super) fn report_with_bounds(
+    format: Format,
+    figures: &impl Serialize,
+    bounds: &[Bound],
+    print_figures: impl FnOnce(),
+) -> ExitCode {
+    #[derive(Serialize)]
+    struct Report<'a, F> {
+        #[serde(flatten)]
+        figures: F,
+        bounds: &'a [Bound],
+    }
+    report(format, &Report { figures, bounds }, bounds, print_figures)
 }
 
 #[cfg(test)]

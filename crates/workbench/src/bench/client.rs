@@ -7,12 +7,19 @@ use bruit::ring::forward::KEY_HEADER;
 use http_body_util::{BodyExt, Full};
 use hyper::body::{Bytes, Incoming};
 use hyper::client::conn::http1::{self, SendRequest};
-use hyper::{Request, header};
+use hyper::header;
 use hyper_util::rt::TokioIo;
 use serde_json::Value;
 use std::net::SocketAddr;
 use std::path::Path;
+use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream, UnixStream};
+use tokio::time::{Instant, timeout};
+
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The method, path and body of a request.
+pub(super) type Request = (&'static str, String, Bytes);
 
 /// Serves `router` on a free loopback port until the runtime ends.
 pub(super) async fn serve(router: Router) -> Result<SocketAddr> {
@@ -58,8 +65,20 @@ impl ApiClient {
         Ok(bytes)
     }
 
+    /// Sends numbered requests until `end`, and at least one. Returns their latencies in microseconds.
+    pub(super) async fn time_requests(&mut self, end: Instant, request: impl Fn(u64) -> Request) -> Result<Vec<f64>> {
+        let mut latencies = Vec::new();
+        while latencies.is_empty() || Instant::now() < end {
+            let (method, path, body) = request(latencies.len() as u64);
+            let start = Instant::now();
+            timeout(REQUEST_TIMEOUT, self.send(method, &path, body)).await.context("a request timed out")??;
+            latencies.push(start.elapsed().as_secs_f64() * 1e6);
+        }
+        Ok(latencies)
+    }
+
     async fn open(&mut self, method: &str, path: &str, body: Bytes) -> Result<(u16, Incoming)> {
-        let request = Request::builder().method(method).uri(path).header(header::HOST, "localhost");
+        let request = hyper::Request::builder().method(method).uri(path).header(header::HOST, "localhost");
         // Only a forwarder reads the ring key.
         let request = request.header(KEY_HEADER, "bench").body(Full::new(body))?;
         self.0.ready().await?;

@@ -147,11 +147,8 @@ async fn cluster(n: u16, max_rate: MaxRate) -> Result<Vec<Arc<Agent>>> {
 
 /// Runs `bench events`. Exits 1 if an agent missed an event or delivered one twice.
 pub(crate) fn events(options: &BenchEventsOptions, format: Format) -> Result<ExitCode> {
-    let report = super::runtime()?.block_on(measure(options))?;
-    match format {
-        Format::Json => output::json(&report),
-        Format::Text => print(&report),
-    }
+    let report = crate::runtime()?.block_on(measure(options))?;
+    format.print(&report, || print(&report));
     let all_delivered = report.each.iter().all(|row| row.missed == 0 && row.repeated == 0);
     Ok(output::exit_code(all_delivered))
 }
@@ -183,7 +180,6 @@ async fn measure(options: &BenchEventsOptions) -> Result<Report> {
     }
     bar.set_message("waiting for the last deliveries");
     wait_for_delivery(&agents).await?;
-    bar.finish_and_clear();
     Ok(Report::of(options, seconds, &agents))
 }
 

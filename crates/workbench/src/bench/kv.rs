@@ -1,7 +1,7 @@
 //! `bruit bench kv`: measures a persistent key-value store on three nodes, then the bootstrap of a fourth.
 
 use super::bound::{self, Bound};
-use super::{loopback, percentile, runtime, spreads};
+use super::{loopback, percentile, spreads};
 use crate::cli::{Format, KvBenchOptions};
 use crate::output::progress;
 use anyhow::{Context, Result, ensure};
@@ -12,7 +12,7 @@ use bruit_lab::bench::Spread;
 use serde::Serialize;
 use std::fs::File;
 use std::io::Write as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -52,22 +52,12 @@ struct Figures {
     bytes_per_entry: Option<f64>,
 }
 
-/// A temporary directory that is removed on drop.
-struct TempDir(PathBuf);
-
-impl Drop for TempDir {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_dir_all(&self.0);
-    }
-}
-
 /// Runs `bench kv`. Exits 1 if the memory per entry exceeds its bound.
 pub(crate) fn kv(options: &KvBenchOptions, format: Format) -> Result<ExitCode> {
-    let runtime = runtime()?;
-    let temp_dir =
-        TempDir(options.dir.clone().unwrap_or_else(std::env::temp_dir).join(format!("bruit-bench-{}", std::process::id())));
-    std::fs::create_dir_all(&temp_dir.0).context(crate::files::UnusableFile::new("create", &temp_dir.0))?;
-    let figures = runtime.block_on(measure(options.entries, &temp_dir.0))?;
+    let parent = options.dir.clone().unwrap_or_else(std::env::temp_dir);
+    let created = std::fs::create_dir_all(&parent).and_then(|()| tempfile::TempDir::with_prefix_in("bruit-bench-", &parent));
+    let temp_dir = created.context(crate::files::UnusableFile::new("create a directory in", &parent))?;
+    let figures = crate::runtime()?.block_on(measure(options.entries, temp_dir.path()))?;
     // A failure to print ends the process without running destructors.
     drop(temp_dir);
     let bound = figures.bytes_per_entry.map(|bytes| Bound::new("memory per entry, bytes", Some(bytes), 300.0));
@@ -139,7 +129,6 @@ async fn time_single_writes(a: &Node, b: &Node, dir: &Path) -> Result<(Vec<f64>,
         synced.push(start.elapsed().as_secs_f64() * 1e3);
         bar.inc(1);
     }
-    bar.finish_and_clear();
     Ok((seen, acknowledged, synced))
 }
 
@@ -170,7 +159,6 @@ async fn write_in_bulk(a: &Node, others: &[&Node], entries: u64) -> Result<f64> 
             sleep(Duration::from_millis(5)).await;
         }
     }
-    bar.finish_and_clear();
     Ok(entries as f64 / start.elapsed().as_secs_f64())
 }
 
@@ -192,6 +180,5 @@ async fn bootstrap(dir: &Path, a: &Node, entries: u64) -> Result<(f64, Spread)> 
         ensure!(started_at.elapsed() < replication_timeout(entries), "the empty node did not finish bootstrapping");
         sleep(Duration::from_millis(1)).await;
     }
-    bar.finish_and_clear();
     Ok((started_at.elapsed().as_secs_f64(), Spread::of(waits)))
 }

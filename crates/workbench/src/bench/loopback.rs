@@ -24,7 +24,7 @@ pub(super) fn node(name: &str, seed: Option<&Node>) -> Builder {
 /// Starts a node on its own thread, so that it competes for the CPU like a separate process. Returns it with its runtime, which
 /// runs until the process exits.
 pub(super) async fn start_on_thread(node: Builder) -> Result<(Node, Handle)> {
-    let runtime = super::runtime()?;
+    let runtime = crate::runtime()?;
     let handle = runtime.handle().clone();
     std::thread::Builder::new().spawn(move || runtime.block_on(std::future::pending::<()>()))?;
     let node = handle.spawn(async { node.start().await }).await?.context("cannot start a node")?;
@@ -65,7 +65,8 @@ impl Loopback {
         let begin = Instant::now();
         let mut offsets: Vec<Duration> = (0..n).map(|_| rng.between(Duration::ZERO, START_WINDOW)).collect();
         offsets.sort_unstable();
-        let (tally, mut nodes) = (Tally::new(), Vec::new());
+        let tally = Arc::new(Tally::default());
+        let mut nodes = Vec::new();
         for (i, offset) in offsets.into_iter().enumerate() {
             sleep_until(begin + offset).await;
             let node = configure(node(&super::name(i), None));

@@ -37,8 +37,8 @@ pub(super) fn observe(options: &ObserveBenchOptions, format: Format) -> Result<E
         first_view = first_view.with_known_deviation(KNOWN_FIRST_VIEW_MS);
     }
     let bounds = [first_view, Bound::new("peak resident memory, MiB", Some(memory_mib), MAX_MEMORY_MIB)];
-    let json = json!({ "endpoints": endpoints, "tokens": tokens, "bounds": bounds });
-    Ok(bound::report(format, &json, &bounds, || {
+    let json = json!({ "endpoints": endpoints, "tokens": tokens });
+    Ok(bound::report_with_bounds(format, &json, &bounds, || {
         println!("{endpoints} endpoints with {tokens} tokens each, from {NODES} mock nodes")
     }))
 }
@@ -59,7 +59,6 @@ async fn measure(options: &ObserveBenchOptions) -> Result<(f64, f64)> {
         memory = memory.max(peak as f64 / f64::from(1 << 20));
         bar.inc(1);
     }
-    bar.finish_and_clear();
     Ok((percentile(&mut times, 50), memory))
 }
 

@@ -4,7 +4,7 @@ use super::bound::{self, Bound};
 use crate::cli::{Format, OverlayBenchOptions};
 use crate::output::{self, progress};
 use bruit_lab::overlay::{Cost, cost};
-use serde::Serialize;
+use serde_json::json;
 use std::process::ExitCode;
 
 /// The bound on an idle node's traffic, in bytes per second.
@@ -14,12 +14,6 @@ const MAX_LATENCY_MS: f64 = 2_000.0;
 /// One missed delivery is allowed per this many nodes. With five events, that is one delivery in a million. The probability that
 /// all five links of a node lose an event is 0.05^5, a third of that.
 const NODES_PER_MISS: u32 = 200_000;
-
-#[derive(Debug, Serialize)]
-struct Report {
-    overlays: Vec<Cost>,
-    bounds: Vec<Bound>,
-}
 
 /// Runs `bench overlay`. Exits 1 if a bound is exceeded.
 pub(crate) fn overlay(options: &OverlayBenchOptions, format: Format) -> ExitCode {
@@ -45,6 +39,5 @@ pub(crate) fn overlay(options: &OverlayBenchOptions, format: Format) -> ExitCode
             Bound::new(label("missed deliveries"), Some(cost.lossy_missed.into()), (cost.nodes / NODES_PER_MISS).into()),
         ]
     });
-    let report = Report { bounds: bounds.collect(), overlays };
-    bound::report(format, &report, &report.bounds, || {})
+    bound::report_with_bounds(format, &json!({ "overlays": overlays }), &bounds.collect::<Vec<_>>(), || {})
 }

@@ -5,11 +5,11 @@
 mod servers;
 
 use super::child::interruptible;
-use super::client::{ApiClient, serve};
+use super::client::{ApiClient, Request, serve};
 use super::comparison::{Comparison, Peer};
 use super::{percentile, step};
 use crate::cli::{Format, RequestsOptions};
-use crate::output::{self, progress};
+use crate::output::progress;
 use anyhow::{Context, Result};
 use axum::Router;
 use axum::routing::get;
@@ -19,19 +19,14 @@ use hyper::body::Bytes;
 use indicatif::ProgressBar;
 use serde_json::json;
 use servers::Servers;
-use std::net::SocketAddr;
 use std::process::ExitCode;
 use std::time::Duration;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// The number of concurrent clients in the measurements under load.
 const CLIENTS: usize = 64;
 const SMALL_RESPONSE: &[u8] = &[b'x'; 100];
 const LARGE_RESPONSE_SIZE: usize = 1 << 20;
-
-/// The method, path and body of a request.
-type Request = (&'static str, String, Bytes);
 
 /// Runs `bench requests`.
 pub(crate) fn requests(options: &RequestsOptions, format: Format) -> Result<ExitCode> {
@@ -41,14 +36,11 @@ pub(crate) fn requests(options: &RequestsOptions, format: Format) -> Result<Exit
     let outcome = interruptible(measure(options, &mut puts, &mut forwarding, &bar));
     bar.finish_and_clear();
     outcome?;
-    match format {
-        Format::Json => output::json(&json!({ "trials": options.trials, "put": puts.json(), "forward": forwarding.json() })),
-        Format::Text => {
-            puts.print(&format!("a write to two of three disks, medians of {} trials", options.trials));
-            println!();
-            forwarding.print(&format!("a forwarded request, medians of {} trials", options.trials));
-        }
-    }
+    format.print(&json!({ "trials": options.trials, "put": puts.json(), "forward": forwarding.json() }), || {
+        puts.print(&format!("a write to two of three disks, medians of {} trials", options.trials));
+        println!();
+        forwarding.print(&format!("a forwarded request, medians of {} trials", options.trials));
+    });
     Ok(ExitCode::SUCCESS)
 }
 
@@ -100,23 +92,16 @@ impl Load<'_> {
         let end = Instant::now() + self.span;
         // Each client of each measurement numbers its requests in its own range.
         let first = |client| ((clients + client) as u64) << 32;
-        let all = (0..clients).map(|client| run_client(self.servers.address, first(client), request, end));
-        let mut latencies = try_join_all(all).await.with_context(|| format!("cannot measure {name}"))?.concat();
+        let run_client = async |client| {
+            let mut api = ApiClient::connect_tcp(self.servers.address).await?;
+            api.time_requests(end, |number| request(first(client) + number)).await
+        };
+        let mut latencies =
+            try_join_all((0..clients).map(&run_client)).await.with_context(|| format!("cannot measure {name}"))?.concat();
         let cpu = self.servers.processes.cpu()? - cpu_before;
         self.sample.record(&format!("{name}_p50_us"), percentile(&mut latencies, 50));
         self.sample.record(&format!("{name}_p99_us"), percentile(&mut latencies, 99));
         self.sample.record(&format!("{name}_cpu_us"), cpu.as_micros() as f64 / latencies.len() as f64);
         Ok(())
     }
-}
-
-/// Sends requests until `end`, and at least one. Returns their latencies in microseconds.
-async fn run_client(server: SocketAddr, first: u64, request: fn(u64) -> Request, end: Instant) -> Result<Vec<f64>> {
-    let (mut client, mut latencies) = (ApiClient::connect_tcp(server).await?, Vec::new());
-    while latencies.is_empty() || Instant::now() < end {
-        let ((method, path, body), start) = (request(first + latencies.len() as u64), Instant::now());
-        timeout(REQUEST_TIMEOUT, client.send(method, &path, body)).await.context("a request timed out")??;
-        latencies.push(start.elapsed().as_secs_f64() * 1e6);
-    }
-    Ok(latencies)
 }

@@ -30,13 +30,12 @@ struct Report {
     /// The median latency of a request that is routed by the ring, in microseconds. `fixed_us` is the same with a fixed target.
     forwarded_us: f64,
     fixed_us: f64,
-    bounds: Vec<Bound>,
 }
 
 /// Runs `bench ring`. Exits 1 if a bound is exceeded.
 pub(crate) fn ring(options: &RingBenchOptions, format: Format) -> Result<ExitCode> {
     let (computed_ms_100, computed_ms_1000) = (cpu_ms_per_join(100)?, cpu_ms_per_join(1000)?);
-    let [forwarded_us, fixed_us] = super::runtime()?.block_on(forward::medians())?;
+    let [forwarded_us, fixed_us] = crate::runtime()?.block_on(forward::medians())?;
     let bar = progress(2 * u64::from(options.trials), "switches");
     let switched = |loss_ppm| {
         let options = Options { nodes: options.nodes, switches: options.trials, loss_ppm, seed: options.seed };
@@ -45,16 +44,15 @@ pub(crate) fn ring(options: &RingBenchOptions, format: Format) -> Result<ExitCod
     let (switched_ms, lossy_switched_ms) = (switched(0), switched(LOSS_PPM));
     bar.finish_and_clear();
     let nodes = options.nodes;
-    let bounds = vec![
+    let bounds = [
         Bound::new("CPU time to add a member to a ring of 100, ms", Some(computed_ms_100), 5.0),
         Bound::new("CPU time to add a member to a ring of 1000, ms", Some(computed_ms_1000), 50.0),
         Bound::new(format!("maximum ring switchover window, {nodes} nodes, ms"), switched_ms.max, 50.0),
         Bound::new("maximum ring switchover window with 5 % packet loss, ms", lossy_switched_ms.max, 500.0),
         Bound::new("forwarding latency relative to a fixed target", Some(forwarded_us / fixed_us), 1.5),
     ];
-    let report =
-        Report { nodes, computed_ms_100, computed_ms_1000, switched_ms, lossy_switched_ms, forwarded_us, fixed_us, bounds };
-    Ok(bound::report(format, &report, &report.bounds, || {}))
+    let report = Report { nodes, computed_ms_100, computed_ms_1000, switched_ms, lossy_switched_ms, forwarded_us, fixed_us };
+    Ok(bound::report_with_bounds(format, &report, &bounds, || {}))
 }
 
 /// Returns the CPU time to add one member to a ring of `members`, in milliseconds.

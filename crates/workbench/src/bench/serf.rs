@@ -38,16 +38,11 @@ pub(crate) fn serf(options: &SerfOptions, format: Format) -> Result<ExitCode> {
 }
 
 pub(super) fn print_report(comparison: &Comparison, nodes: u16, trials: u32, is_isolated: bool, format: Format) {
-    match format {
-        Format::Json => {
-            let mut report = comparison.json();
-            report["nodes"] = nodes.into();
-            report["trials"] = trials.into();
-            report["isolated"] = is_isolated.into();
-            output::json(&report);
-        }
-        Format::Text => comparison.print(&format!("{nodes} agents, medians of {trials} trials")),
-    }
+    let mut report = comparison.json();
+    report["nodes"] = nodes.into();
+    report["trials"] = trials.into();
+    report["isolated"] = is_isolated.into();
+    format.print(&report, || comparison.print(&format!("{nodes} agents, medians of {trials} trials")));
 }
 
 /// Restarts this process in a network namespace if it can, unless it already `is_isolated`.

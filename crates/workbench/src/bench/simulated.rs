@@ -47,13 +47,10 @@ pub(crate) fn stack(options: &StackOptions, format: Format) -> ExitCode {
     let summary =
         stack::measure(&stack::Options { nodes, trials, seed, links, values, events, threads }, &|name| super::step(&bar, name));
     bar.finish_and_clear();
-    match format {
-        Format::Json => output::json(&json!({ "nodes": nodes, "trials": trials, "figures": summary })),
-        Format::Text => {
-            println!("{nodes} simulated agents, {}, {trials} trials", describe(&options.network));
-            spread_table("", summary.rows().iter().cloned()).print();
-        }
-    }
+    format.print(&json!({ "nodes": nodes, "trials": trials, "figures": summary }), || {
+        println!("{nodes} simulated agents, {}, {trials} trials", describe(&options.network));
+        spread_table("", summary.rows().iter().cloned()).print();
+    });
     ExitCode::SUCCESS
 }
 

@@ -33,10 +33,8 @@ pub(super) fn measure(options: &ClusterOptions) -> Result<Figures> {
     let mut trials = Vec::new();
     for i in 0..options.trials {
         // A new runtime ensures that no task of the previous trial survives.
-        let runtime = super::runtime()?;
-        trials.push(runtime.block_on(trial(options, options.seed + u64::from(i), &bar))?);
+        trials.push(crate::runtime()?.block_on(trial(options, options.seed + u64::from(i), &bar))?);
     }
-    bar.finish_and_clear();
     Ok(Figures::of(options.nodes, &trials))
 }
 

@@ -1,7 +1,7 @@
 //! `bruit bench lab`: measures the simulator's speed and its memory per node.
 
 use crate::cli::{Format, LabOptions, LabProtocol};
-use crate::output::{self, progress};
+use crate::output::progress;
 use crate::text::Table;
 use anyhow::{Context, Result, ensure};
 use bruit_daemon::process;
@@ -90,10 +90,7 @@ pub(crate) fn lab(options: &LabOptions, format: Format) -> Result<ExitCode> {
             topology: run_in_subprocess(options, LabProtocol::Topology)?.topology,
         },
     };
-    match format {
-        Format::Json => output::json(&report),
-        Format::Text => print(&report),
-    }
+    format.print(&report, || print(&report));
     Ok(ExitCode::SUCCESS)
 }
 
@@ -119,7 +116,6 @@ fn timed<R: Run>(make: impl FnOnce() -> R) -> Result<(u64, f64, u64, u64)> {
     while run.advance() {
         bar.inc(1);
     }
-    bar.finish_and_clear();
     let wall_s = start.elapsed().as_secs_f64();
     Ok((run.events(), wall_s, process::resident()?.saturating_sub(before), run.known()))
 }
@@ -154,7 +150,6 @@ fn quiet(options: &LabOptions) -> Result<IdleSwim> {
         events += cluster.run(PROGRESS_STEP);
         bar.inc(1);
     }
-    bar.finish_and_clear();
     let (wall_s, virtual_s) = (start.elapsed().as_secs_f64(), steps as f64);
     let bytes = process::resident()?.saturating_sub(before);
     Ok(IdleSwim {
@@ -183,7 +178,6 @@ fn topologies(options: &LabOptions) -> Vec<TopologyCost> {
             bar.inc(1);
         }
     }
-    bar.finish_and_clear();
     let cost = |(model, &(events, ns_per_event)): (&Option<Model>, &(u64, f64))| {
         let name = model.map_or(Topology::COMPLETE, Model::name).to_owned();
         TopologyCost { name, nodes, events, ns_per_event, of_complete: ns_per_event / fastest[0].1 }

@@ -7,7 +7,6 @@ use crate::output::{self, progress};
 use anyhow::Result;
 use bruit_lab::bench::beside;
 use bruit_lab::bench::state::{self as lab, Figures, Options, Setting};
-use serde::Serialize;
 use std::process::ExitCode;
 
 /// Larger clusters measure only the default configuration unless `--alone` is given, because run time is quadratic in their size.
@@ -16,14 +15,6 @@ const LARGE_CLUSTER: u32 = 1_000;
 const REFERENCE_CLUSTER: u32 = 64;
 /// The bound on the packet size in bytes, for any cluster size.
 const MAX_PACKET_BYTES: f64 = 1_200.0;
-
-/// The measurements and their bounds.
-#[derive(Debug, Serialize)]
-struct Report {
-    #[serde(flatten)]
-    figures: Figures,
-    bounds: Vec<Bound>,
-}
 
 /// Runs `bench state`. Exits 1 if a bound is exceeded.
 pub(crate) fn state(options: &StateOptions, format: Format) -> Result<ExitCode> {
@@ -34,9 +25,9 @@ pub(crate) fn state(options: &StateOptions, format: Format) -> Result<ExitCode> 
         (given, _) => given.to_vec(),
     };
     let figures = if options.simulated { in_simulator(options, alone) } else { state_sockets::measure(options, &alone)? };
-    let bounds = figures.settings.iter().flat_map(|setting| bounds(figures.nodes, options.detector, setting)).collect();
-    let report = Report { figures, bounds };
-    Ok(bound::report(format, &report, &report.bounds, || print(&report.figures)))
+    let bounds: Vec<Bound> =
+        figures.settings.iter().flat_map(|setting| bounds(figures.nodes, options.detector, setting)).collect();
+    Ok(bound::report_with_bounds(format, &figures, &bounds, || print(&figures)))
 }
 
 fn in_simulator(options: &StateOptions, alone: Vec<u32>) -> Figures {
@@ -48,12 +39,10 @@ fn in_simulator(options: &StateOptions, alone: Vec<u32>) -> Figures {
     let bar = progress(steps * u64::from(trials), "steps");
     let step = |name| super::step(&bar, name);
     let options = Options { nodes, trials, seed, threads: output::threads(), alone };
-    let figures = match detector {
+    match detector {
         StateDetector::Phi => lab::measure(&options, &step),
         StateDetector::Swim => beside::measure(&options, &step),
-    };
-    bar.finish_and_clear();
-    figures
+    }
 }
 
 fn describe(setting: &Setting) -> String {

@@ -62,7 +62,6 @@ pub(super) fn measure(options: &StateOptions, alone: &[u32]) -> Result<Figures> 
             largest_packet: Spread::of(samples.largest),
         });
     }
-    bar.finish_and_clear();
     Ok(Figures { nodes: options.nodes, trials: options.trials, settings })
 }
 
@@ -70,9 +69,8 @@ fn trials(options: &StateOptions, config: Option<&StateConfig>, bar: &ProgressBa
     let mut samples = Measured::default();
     for i in 0..options.trials {
         // A new runtime ensures that no task of the previous trial survives.
-        let runtime = super::runtime()?;
         let rng = Rng::seeded(options.seed + u64::from(i));
-        runtime.block_on(trial(options.nodes, config, rng, &mut samples))?;
+        crate::runtime()?.block_on(trial(options.nodes, config, rng, &mut samples))?;
         bar.inc(1);
     }
     Ok(samples)

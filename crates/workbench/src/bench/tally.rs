@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Counts {
     /// The number of ordered pairs of nodes in which the first sees the second as live.
     pub(super) known: usize,
@@ -23,30 +23,16 @@ pub(super) struct Counts {
     /// Whether a partition is in effect, during which deaths do not count as false.
     pub(super) partitioned: bool,
     /// The time of the last counted event.
-    last: Instant,
+    last: Option<Instant>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Tally {
     counts: Mutex<Counts>,
     changed: Notify,
 }
 
 impl Tally {
-    pub(super) fn new() -> Arc<Tally> {
-        let counts = Counts {
-            known: 0,
-            state_updates: 0,
-            delivered: 0,
-            victim: None,
-            detections: 0,
-            false_deaths: 0,
-            partitioned: false,
-            last: Instant::now(),
-        };
-        Arc::new(Tally { counts: Mutex::new(counts), changed: Notify::new() })
-    }
-
     pub(super) fn counts(&self) -> MutexGuard<'_, Counts> {
         self.counts.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -75,7 +61,7 @@ impl Tally {
             Event::State { .. } => counts.state_updates += 1,
             _ => return,
         }
-        counts.last = Instant::now();
+        counts.last = Some(Instant::now());
         self.changed.notify_one();
     }
 
@@ -85,7 +71,7 @@ impl Tally {
             {
                 let counts = self.counts();
                 if done(&counts) {
-                    return counts.last.saturating_duration_since(start).as_secs_f64() * 1e3;
+                    return counts.last.unwrap_or(start).saturating_duration_since(start).as_secs_f64() * 1e3;
                 }
             }
             if timeout_at(start + timeout, self.changed.notified()).await.is_err() {

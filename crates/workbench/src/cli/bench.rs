@@ -1,6 +1,6 @@
 //! The arguments of `bruit bench`.
 
-use super::{Ppm, percent};
+use bruit_lab::experiment::Share;
 use clap::{Args, Subcommand};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -188,8 +188,8 @@ pub(crate) struct NetworkOptions {
     #[arg(long, value_name = "TIME", default_value = "2500us", value_parser = round_trip)]
     pub(crate) rtt: Duration,
     /// The packet loss, in percent. Datagrams are dropped, and streams are delayed.
-    #[arg(long, default_value = "0", value_parser = percent)]
-    pub(crate) loss: Ppm,
+    #[arg(long, default_value = "0")]
+    pub(crate) loss: Share,
 }
 
 fn round_trip(text: &str) -> Result<Duration, String> {
@@ -278,8 +278,8 @@ pub(crate) struct OverlayBenchOptions {
     #[arg(long, value_delimiter = ',', default_value = "1000,10000,100000", value_parser = clap::value_parser!(u32).range(2..=1_000_000))]
     pub(crate) nodes: Vec<u32>,
     /// The packet loss during the second half of the run, in percent.
-    #[arg(long, default_value = "5", value_parser = percent)]
-    pub(crate) loss: Ppm,
+    #[arg(long, default_value = "5")]
+    pub(crate) loss: Share,
     /// Run in the simulator. This benchmark always does.
     #[arg(long = "virtual")]
     pub(crate) simulated: bool,
@@ -368,11 +368,11 @@ pub(crate) struct ClusterOptions {
     #[arg(long)]
     pub(crate) sealed: bool,
     /// The packet loss, in percent. Datagrams are dropped, and streams are delayed.
-    #[arg(long, default_value = "0", value_parser = percent, requires = "simulated")]
-    pub(crate) loss: Ppm,
+    #[arg(long, default_value = "0", requires = "simulated")]
+    pub(crate) loss: Share,
     /// The loss of datagrams only, in percent.
-    #[arg(long, default_value = "0", value_parser = percent, requires = "simulated")]
-    pub(crate) udp_loss: Ppm,
+    #[arg(long, default_value = "0", requires = "simulated")]
+    pub(crate) udp_loss: Share,
     /// The number of trials.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) trials: u32,

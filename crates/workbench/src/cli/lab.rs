@@ -7,9 +7,9 @@ mod paper;
 mod protocol;
 mod sweep;
 
-use super::{Ppm, percent, seed};
+use super::seed;
 use bruit_lab::article::CLAIMS;
-use bruit_lab::experiment::{Churn, Crash, Experiment, Horizon, Latency, Partition, Setup};
+use bruit_lab::experiment::{Churn, Crash, Experiment, Horizon, Latency, Partition, Setup, Share};
 use clap::builder::PossibleValuesParser;
 use clap::{Args, Subcommand};
 use std::path::PathBuf;
@@ -133,8 +133,8 @@ pub(crate) struct WorldOptions {
     #[arg(long, value_name = "MODEL|FILE")]
     pub(crate) topology: Option<String>,
     /// The message loss, in percent.
-    #[arg(long, default_value = "0", value_parser = percent)]
-    pub(crate) loss: Ppm,
+    #[arg(long, default_value = "0")]
+    pub(crate) loss: Share,
     /// Crash a percentage of the nodes after a cycle, as in 20%@5. With direct mail and trees, root@50% crashes the sender after
     /// that percentage of its sends.
     #[arg(long, value_name = "SHARE@CYCLE|root@SHARE")]

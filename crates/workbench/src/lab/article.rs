@@ -27,7 +27,6 @@ pub(crate) fn run(options: &ArticleOptions, format: Format) -> Result<ExitCode> 
             Format::Text => print(&row, options.seed),
         });
     }
-    bar.finish_and_clear();
     Ok(output::exit_code(ok))
 }
 

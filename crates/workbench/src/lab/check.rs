@@ -6,7 +6,6 @@ use crate::cli::{CheckOptions, Format, ReplayOptions};
 use crate::lab::sweep::{self, table};
 use crate::output::{self, progress};
 use anyhow::{Context, Result};
-use bruit_daemon::BAD_CONFIG;
 use bruit_lab::case::Case;
 use bruit_lab::check::{self, Failure, Report, Verdict};
 use bruit_lab::replay;
@@ -162,10 +161,7 @@ pub(crate) fn replay(options: &ReplayOptions, format: Format) -> Result<ExitCode
     }
     let case = match read(&options.file) {
         Ok(case) => case,
-        Err(error) => {
-            eprintln!("bruit: {error:#}");
-            return Ok(ExitCode::from(BAD_CONFIG));
-        }
+        Err(error) => return Ok(sweep::bad_file(&error)),
     };
     let mut trace: Box<dyn Write> = if format == Format::Json { Box::new(std::io::sink()) } else { Box::new(stdout().lock()) };
     let settings = replay::Options { packets: options.packets, ..replay::Options::default() };

@@ -82,26 +82,23 @@ pub(crate) fn run(options: &RunOptions, format: Format) -> Result<ExitCode> {
     let mut report = Report { hash: hash.map(hex), ..Report::new(&run, &outcome, traffic, options.links) };
     report.replay.extend(options.step.then_some(" --step"));
     report.replay.extend(options.links.then_some(" --links"));
-    match format {
-        Format::Json => output::json(&report),
-        Format::Text => {
-            if let Some(topology) = &report.topology {
-                println!("{}", topology.graph());
-            }
-            print(&outcome);
-            if let Some(topology) = &report.topology {
-                println!("{}", topology.traffic());
-                topology.print_links();
-            }
-            if let Some(caveat) = runnable.caveat(experiment) {
-                println!("{caveat}");
-            }
-            if let Some(hash) = &report.hash {
-                println!("hash {hash}");
-            }
-            println!("{}", report.replay);
+    format.print(&report, || {
+        if let Some(topology) = &report.topology {
+            println!("{}", topology.graph());
         }
-    }
+        print(&outcome);
+        if let Some(topology) = &report.topology {
+            println!("{}", topology.traffic());
+            topology.print_links();
+        }
+        if let Some(caveat) = runnable.caveat(experiment) {
+            println!("{caveat}");
+        }
+        if let Some(hash) = &report.hash {
+            println!("hash {hash}");
+        }
+        println!("{}", report.replay);
+    });
     Ok(output::exit_code(outcome.over))
 }
 
@@ -154,10 +151,9 @@ fn print_topologies(runs: &[(&String, TopologyReport)], width: usize) {
 
 /// Prints one cycle. A timed run also has the trace hash so far.
 pub(crate) fn show(round: &Round, hash: Option<u64>, format: Format) {
-    match format {
-        Format::Json => output::json(&CycleReport { round, hash: hash.map(hex) }),
-        Format::Text => println!("{}{}", line(round), hash.map_or(String::new(), |hash| format!(" hash {}", hex(hash)))),
-    }
+    format.print(&CycleReport { round, hash: hash.map(hex) }, || {
+        println!("{}{}", line(round), hash.map_or(String::new(), |hash| format!(" hash {}", hex(hash))))
+    });
 }
 
 /// Formats a trace hash.

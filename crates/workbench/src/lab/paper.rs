@@ -102,7 +102,6 @@ fn all(papers: &Papers, options: &PaperOptions, format: Format) -> Result<bool> 
             Format::Text => print_lines(&summary_lines(name, &paper)),
         });
     }
-    bar.finish_and_clear();
     Ok(ok)
 }
 
@@ -126,10 +125,7 @@ fn paper(entry: &Entry, &Papers { quick, rounds, rules, .. }: &Papers, seed: u64
         bar.set_length(runs);
         bar.set_position(done);
     };
-    let paper =
-        (entry.run)(&Run { quick, rounds, rules, threads: threads(), seeds: Seeds::new(seed), cpu: cpu_of_thread, progress });
-    bar.finish_and_clear();
-    paper
+    (entry.run)(&Run { quick, rounds, rules, threads: threads(), seeds: Seeds::new(seed), cpu: cpu_of_thread, progress })
 }
 
 fn list(format: Format) {

@@ -8,7 +8,6 @@ mod run_query;
 mod topology;
 
 use crate::cli::{Format, ServeOptions};
-use crate::output;
 use anyhow::{Context, Result};
 use axum::extract::DefaultBodyLimit;
 use axum::routing::{get, post};
@@ -37,16 +36,12 @@ fn routes() -> Routes<Permits> {
 
 /// Runs `lab serve` until it is interrupted.
 pub(crate) fn run(options: &ServeOptions, format: Format) -> Result<ExitCode> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    runtime.block_on(async {
+    crate::runtime()?.block_on(async {
         let wanted = &options.http;
         let router = router(routes(), Arc::new(Semaphore::new(MAX_RUNS)));
         let (server, at) = Server::at(wanted, router).await.with_context(|| format!("cannot serve the page at {wanted}"))?;
         let page = format!("http://{at}/");
-        match format {
-            Format::Json => output::json(&json!({ "page": page })),
-            Format::Text => println!("page {page}"),
-        }
+        format.print(&json!({ "page": page }), || println!("page {page}"));
         let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
         tokio::select! {
             _ = interrupt.recv() => {}

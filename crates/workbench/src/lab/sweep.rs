@@ -86,7 +86,7 @@ fn is_broken_pipe(error: &anyhow::Error) -> bool {
 }
 
 /// Prints an error about a file, and returns exit code 78.
-fn bad_file(error: &anyhow::Error) -> ExitCode {
+pub(super) fn bad_file(error: &anyhow::Error) -> ExitCode {
     eprintln!("bruit: {error:#}");
     ExitCode::from(BAD_CONFIG)
 }
@@ -124,14 +124,11 @@ pub(crate) fn replay(options: &ReplayOptions, format: Format) -> Result<ExitCode
     memory::ensure_fits([(&setup, &experiment)], 1);
     let outcome = known.watch(&experiment, |round| show(round, None, format));
     let same = row.has_outcome(&outcome);
-    match format {
-        Format::Json => output::json(&json!({ "run": row.run, "outcome": outcome, "same": same, "replay": row.replay })),
-        Format::Text => {
-            print(&outcome);
-            println!("{}", if same { "the results match the file" } else { "the results differ from the file" });
-            println!("{}", row.replay);
-        }
-    }
+    format.print(&json!({ "run": row.run, "outcome": outcome, "same": same, "replay": row.replay }), || {
+        print(&outcome);
+        println!("{}", if same { "the results match the file" } else { "the results differ from the file" });
+        println!("{}", row.replay);
+    });
     Ok(output::exit_code(same))
 }
 

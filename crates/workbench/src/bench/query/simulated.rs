@@ -6,7 +6,7 @@ use crate::output::progress;
 use anyhow::{Context, Result};
 use bruit::query::MAX_PAYLOAD;
 use bruit_lab::bench::query::{Responders, TIMEOUT};
-use serde::Serialize;
+use serde_json::json;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -14,12 +14,6 @@ use std::time::Duration;
 const MAX_LATENCY: Duration = Duration::from_millis(250);
 /// The size of the payload and of each answer in bytes, the packet loss in percent, and the bound.
 const CASES: [(usize, u32, Duration); 3] = [(100, 0, MAX_LATENCY), (MAX_PAYLOAD, 0, MAX_LATENCY), (100, 20, TIMEOUT)];
-
-#[derive(Debug, Serialize)]
-struct Report {
-    nodes: u16,
-    bounds: Vec<Bound>,
-}
 
 /// Runs `bench query --virtual`. Exits 1 if a bound is exceeded or a node does not answer.
 pub(super) fn query(options: &QueryBenchOptions, format: Format) -> Result<ExitCode> {
@@ -32,8 +26,7 @@ pub(super) fn query(options: &QueryBenchOptions, format: Format) -> Result<ExitC
         let figure = format!("{nodes} nodes, time until all have answered with {bytes} bytes at {loss} % packet loss, ms");
         Bound::new(figure, elapsed.map(milliseconds), milliseconds(bound))
     };
-    let bounds = Vec::from(CASES.map(measure));
+    let bounds = CASES.map(measure);
     bar.finish_and_clear();
-    let report = Report { nodes, bounds };
-    Ok(bound::report(format, &report, &report.bounds, || {}))
+    Ok(bound::report_with_bounds(format, &json!({ "nodes": nodes }), &bounds, || {}))
 }

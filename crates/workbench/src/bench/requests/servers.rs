@@ -1,8 +1,7 @@
 //! Starts the servers that `bench requests` compares.
 
-use super::Request;
 use crate::bench::child::free_address;
-use crate::bench::client::ApiClient;
+use crate::bench::client::{ApiClient, Request};
 use crate::bench::processes::Processes;
 use anyhow::{Context, Result, bail};
 use base64::prelude::{BASE64_STANDARD, Engine};

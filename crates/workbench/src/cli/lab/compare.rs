@@ -1,6 +1,5 @@
 use super::{Environment, LINKS_HELP, WorldOptions};
-use crate::cli::{Ppm, percent};
-use bruit_lab::experiment::{Churn, Crash, Experiment, Latency, Partition, Setup};
+use bruit_lab::experiment::{Churn, Crash, Experiment, Latency, Partition, Setup, Share};
 use clap::{Args, ValueEnum};
 use std::ops::RangeInclusive;
 
@@ -23,8 +22,8 @@ pub(crate) struct CompareOptions {
     #[arg(long, help = LINKS_HELP)]
     pub(crate) links: bool,
     /// The packet or message loss, in percent. Datagrams are dropped, and streams are delayed.
-    #[arg(long, default_value = "0", value_parser = percent)]
-    loss: Ppm,
+    #[arg(long, default_value = "0")]
+    loss: Share,
     /// The percentage of nodes that are replaced in each cycle; see `lab run`. Protocols only.
     #[arg(long, value_name = "SHARE")]
     churn: Option<Churn>,
@@ -64,7 +63,7 @@ pub(crate) struct DetectorOptions {
     pub(crate) crash: u32,
     pub(crate) nodes: u32,
     /// The packet loss.
-    pub(crate) loss: Ppm,
+    pub(crate) loss: Share,
     pub(crate) seed: u64,
 }
 

@@ -1,4 +1,5 @@
-use crate::cli::{Ppm, percent, seed};
+use crate::cli::seed;
+use bruit_lab::experiment::Share;
 use bruit_lab::overlay::{Protocol, Setup};
 use clap::Args;
 
@@ -9,14 +10,14 @@ pub(crate) struct OverlayOptions {
     #[arg(short, long, default_value_t = 1000, value_parser = clap::value_parser!(u32).range(2..=1_000_000))]
     nodes: u32,
     /// The percentage of nodes that fail at once.
-    #[arg(long, value_name = "SHARE", default_value = "0", value_parser = percent)]
-    fail: Ppm,
+    #[arg(long, value_name = "SHARE", default_value = "0")]
+    fail: Share,
     /// The number of items that are broadcast after the failure, within 30 s.
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     items: u32,
     /// The packet loss after the failure, in percent.
-    #[arg(long, default_value = "0", value_parser = percent)]
-    loss: Ppm,
+    #[arg(long, default_value = "0")]
+    loss: Share,
     /// The number of shuffles per node before the failure.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(0..=10_000))]
     cycles: u32,

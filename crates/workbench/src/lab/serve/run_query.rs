@@ -1,10 +1,9 @@
 //! The query parameters of a run, which have the same names as the options of `bruit lab run`.
 
 use super::topology;
-use crate::cli::{Ppm, percent};
 use bruit_http::Problem;
 use bruit_lab::experiment::detail::{MAX_DETAILED_NODES, Recording};
-use bruit_lab::experiment::{Churn, Experiment, Latency, Setup};
+use bruit_lab::experiment::{Churn, Experiment, Latency, Setup, Share};
 use bruit_lab::topology::Topology;
 use serde::Deserialize;
 use std::fmt::Display;
@@ -60,7 +59,7 @@ impl RunQuery {
         if topology.is_some() && nodes > MAX_DETAILED_NODES {
             return Err(invalid("nodes", format!("must be at most {MAX_DETAILED_NODES} with a topology")));
         }
-        let loss = self.loss.as_deref().map_or(Ok(Ppm(0)), percent).map_err(|why| invalid("loss", why))?;
+        let loss = read("loss", &self.loss)?.unwrap_or(Share(0));
         let latency: Latency = read("latency", &self.latency)?.unwrap_or_default();
         let Churn(churn_ppm) = read("churn", &self.churn)?.unwrap_or(Churn(0));
         let experiment = Experiment {
