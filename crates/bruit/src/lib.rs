@@ -3,8 +3,8 @@
 //! ```no_run
 //! # async fn run() -> Result<(), Box<dyn std::error::Error>> {
 //! let node = bruit::Node::bind("127.0.0.1:0").name("web-3").seeds(["127.0.0.1:7946"]).start().await?;
-//! node.event("deploy", b"v2").await?;
 //! let mut events = node.events();
+//! node.event("deploy", b"v2").await?;
 //! while let Some(event) = events.next().await {
 //!     println!("{event:?}");
 //! }

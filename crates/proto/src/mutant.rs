@@ -1,5 +1,7 @@
 //! Injected bugs (mutants), used to verify that invariant checks detect them. They require the `mutants` feature.
 
+#![allow(clippy::disallowed_macros, reason = "each simulation runs on one thread, with its own mutant")]
+
 #[cfg(feature = "mutants")]
 mod planted {
     use std::cell::Cell;

@@ -58,8 +58,8 @@ const COMMON: &[Setting] = &[
                migrates), or off. Binding a non-loopback address without a key requires off"),
     Setting::new("data_dir", Text, |s, v| read::path(v, "a directory").map(|x| s.data_dir = Some(x)))
         .flag("--data-dir", "DIR").takes("a path")
-        .help("Data directory for state that survives a restart: incarnation, known members, delivered events, history and \
-               the key-value store. By default, nothing is persisted"),
+        .help("Data directory for state that survives a restart: incarnation, known members, delivered events, history, \
+               changed tags, services, rotated keys and the key-value store. By default, nothing is persisted"),
     Setting::new("http", Text, |s, v| read::host_port(v).map(|x| s.http = Some(x)))
         .flag("--http", "HOST:PORT").takes("`host:port`").listens()
         .help("Also serve the HTTP API on this TCP address. Without tokens, it is read-only unless the address is loopback"),

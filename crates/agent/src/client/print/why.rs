@@ -35,7 +35,7 @@ fn lines(why: &Explanation) -> Vec<String> {
 /// Formats the steps of the local probe, with times relative to the start of the suspicion. Simultaneous steps share a line.
 fn probe(steps: &[ProbeStep], begin: u64) -> Vec<String> {
     if steps.is_empty() {
-        return vec!["local probe: none, this agent had not probed the member".into()];
+        return vec!["local probe: none before the suspicion".into()];
     }
     let mut lines = vec!["local probe, before the suspicion:".to_owned()];
     for same in steps.chunk_by(|a, b| a.at_ms == b.at_ms) {

@@ -1,0 +1,114 @@
+//! HTTP clients with persistent connections, and a server for them.
+
+use anyhow::{Context, Result, bail};
+use axum::Router;
+use axum::serve::ListenerExt;
+use bruit::ring::forward::KEY_HEADER;
+use http_body_util::{BodyExt, Full};
+use hyper::body::{Bytes, Incoming};
+use hyper::client::conn::http1::{self, SendRequest};
+use hyper::header;
+use hyper_util::rt::TokioIo;
+use serde_json::Value;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::time::Duration;
+use tokio::net::{TcpListener, TcpStream, UnixStream};
+use tokio::time::{Instant, timeout};
+
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The method, path and body of a request.
+pub(super) type Request = (&'static str, String, Bytes);
+
+/// Serves `router` on a free loopback port until the runtime ends.
+pub(super) async fn serve(router: Router) -> Result<SocketAddr> {
+    let listener = TcpListener::bind("127.0.0.1:0").await?;
+    let address = listener.local_addr()?;
+    tokio::spawn(axum::serve(listener.tap_io(|stream| _ = stream.set_nodelay(true)), router).into_future());
+    Ok(address)
+}
+
+/// A client that sends successive requests on one connection.
+pub(super) struct ApiClient(SendRequest<Full<Bytes>>);
+
+impl ApiClient {
+    pub(super) async fn connect(socket: &Path) -> Result<ApiClient> {
+        let (sender, connection) = http1::handshake(TokioIo::new(UnixStream::connect(socket).await?)).await?;
+        tokio::spawn(connection);
+        Ok(ApiClient(sender))
+    }
+
+    pub(super) async fn connect_tcp(address: SocketAddr) -> Result<ApiClient> {
+        let stream = TcpStream::connect(address).await?;
+        stream.set_nodelay(true)?;
+        let (sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
+        tokio::spawn(connection);
+        Ok(ApiClient(sender))
+    }
+
+    pub(super) async fn get(&mut self, path: &str) -> Result<Bytes> {
+        self.send("GET", path, Bytes::new()).await
+    }
+
+    pub(super) async fn post(&mut self, path: &str, body: &Value) -> Result<Bytes> {
+        self.send("POST", path, body.to_string().into()).await
+    }
+
+    /// Sends a request, and returns the body of its response. Any status but 200 is an error.
+    pub(super) async fn send(&mut self, method: &str, path: &str, body: Bytes) -> Result<Bytes> {
+        let (status, body) = self.open(method, path, body).await?;
+        let bytes = body.collect().await?.to_bytes();
+        if status != 200 {
+            bail!("{method} {path}: {status} {}", String::from_utf8_lossy(&bytes));
+        }
+        Ok(bytes)
+    }
+
+    /// Sends numbered requests until `end`, and at least one. Returns their latencies in microseconds.
+    pub(super) async fn time_requests(&mut self, end: Instant, request: impl Fn(u64) -> Request) -> Result<Vec<f64>> {
+        let mut latencies = Vec::new();
+        while latencies.is_empty() || Instant::now() < end {
+            let (method, path, body) = request(latencies.len() as u64);
+            let start = Instant::now();
+            timeout(REQUEST_TIMEOUT, self.send(method, &path, body)).await.context("a request timed out")??;
+            latencies.push(start.elapsed().as_secs_f64() * 1e6);
+        }
+        Ok(latencies)
+    }
+
+    async fn open(&mut self, method: &str, path: &str, body: Bytes) -> Result<(u16, Incoming)> {
+        let request = hyper::Request::builder().method(method).uri(path).header(header::HOST, "localhost");
+        // Only a forwarder reads the ring key.
+        let request = request.header(KEY_HEADER, "bench").body(Full::new(body))?;
+        self.0.ready().await?;
+        let response = self.0.send_request(request).await?;
+        Ok((response.status().as_u16(), response.into_body()))
+    }
+}
+
+/// A subscriber to the agent's event stream.
+pub(super) struct Subscriber {
+    body: Incoming,
+    // Dropping the client would close the connection.
+    _api: ApiClient,
+}
+
+impl Subscriber {
+    pub(super) async fn connect(socket: &Path) -> Result<Subscriber> {
+        let mut api = ApiClient::connect(socket).await?;
+        let (_, body) = api.open("GET", "/v1/stream", Bytes::new()).await?;
+        Ok(Subscriber { body, _api: api })
+    }
+
+    /// Reads the stream until a frame contains `text`. Events are small and sent one at a time, so none spans two frames.
+    pub(super) async fn wait_for(&mut self, text: &str) -> Result<()> {
+        loop {
+            let frame = self.body.frame().await.context("the stream has ended")??;
+            let data = frame.into_data().unwrap_or_default();
+            if data.windows(text.len()).any(|w| w == text.as_bytes()) {
+                return Ok(());
+            }
+        }
+    }
+}
