@@ -1,6 +1,6 @@
 //! Injected bugs (mutants), used to verify that invariant checks detect them. They require the `mutants` feature.
 
-#![allow(clippy::disallowed_macros, reason = "each simulation runs on one thread, with its own mutant")]
+#![allow(clippy::disallowed_methods, reason = "each simulation runs on one thread, with its own mutant")]
 
 #[cfg(feature = "mutants")]
 mod planted {
