@@ -12,7 +12,6 @@ use crate::debian::{have, skipped};
 use crate::machine::{Agent, Machine, assert_exit, text};
 use crate::share;
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, date_time_ymd};
-use std::fs;
 use std::process::{Command, Output};
 
 /// A host name that the certificates cover, and that curl is told to resolve to loopback.
@@ -65,11 +64,11 @@ impl Site {
     }
 
     fn write(&self, name: &str, contents: impl AsRef<[u8]>) {
-        fs::write(self.machine.path(name), contents).unwrap();
+        self.machine.write(name, contents);
     }
 
     fn read(&self, name: &str) -> String {
-        fs::read_to_string(self.machine.path(name)).unwrap()
+        self.machine.read(name)
     }
 
     /// Replaces the first occurrence of `old` in the settings.

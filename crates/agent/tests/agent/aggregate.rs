@@ -1,15 +1,15 @@
 //! `bruit agg`: gauges, queries over them, watches and standing queries.
 
 use crate::http::get;
-use crate::machine::{Agent, Machine, assert_exit, start_three_with, text};
-use crate::wait::Deadline;
+use crate::machine::{Agent, Machine, assert_exit, assert_stderr, start_three_on, text};
+use crate::metrics::wait_for_metrics;
+use crate::wait::poll;
 use serde_json::{Value, json};
-use std::io::{BufRead, BufReader, Lines};
-use std::process::{Child, ChildStdout, Stdio};
+use std::process::Output;
 
 /// Starts three agents with the gauge `x` set to 1, 2 and 3, and waits until a query on each of them covers all three.
 fn start_with_gauges(machine: &Machine, extra_args: &[&str]) -> [Agent; 3] {
-    let agents = start_three_with(machine, extra_args);
+    let agents = start_three_on(machine, extra_args);
     for (name, value) in [("a", "1"), ("b", "2"), ("c", "3")] {
         assert_exit(&machine.bruit(&["agg", "set", "x", value, "--agent", name]), 0);
     }
@@ -22,15 +22,9 @@ fn start_with_gauges(machine: &Machine, extra_args: &[&str]) -> [Agent; 3] {
 /// Queries `x` on `agent` until the result satisfies `predicate`. Earlier queries may fail or be incomplete.
 #[track_caller]
 fn until(machine: &Machine, agent: &str, extra_args: &[&str], predicate: impl Fn(&Value) -> bool) -> Value {
-    let deadline = Deadline::new();
-    loop {
-        let out = machine.bruit(&[&["agg", "get", "x", "-o", "json", "--agent", agent], extra_args].concat());
-        let answer: Value = serde_json::from_slice(&out.stdout).unwrap_or_default();
-        if predicate(&answer) {
-            return answer;
-        }
-        deadline.pause(format_args!("{answer} {}", text(&out.stderr)));
-    }
+    let args = [&["agg", "get", "x", "-o", "json", "--agent", agent], extra_args].concat();
+    let parse = |out: &Output| serde_json::from_slice::<Value>(&out.stdout).unwrap_or_default();
+    parse(&poll("the query", || machine.bruit(&args), |out| predicate(&parse(out))))
 }
 
 #[test]
@@ -80,13 +74,7 @@ fn gauges_are_listed_and_removed() {
     assert_exit(&machine.bruit(&["agg", "rm", "x", "--agent", "b"]), 6);
     assert_eq!(text(&machine.bruit(&["agg", "set", "x", "-5", "--agent", "b"]).stdout), "x=-5\n");
     assert_eq!(machine.json(&["agg", "get", "x", "--wait", "20s", "--agent", "c"])["min"], json!({ "value": -5.0, "node": "b" }));
-    let unknown = machine.bruit(&["agg", "get", "y", "--wait", "20s", "--agent", "a"]);
-    assert_exit(&unknown, 6);
-    assert!(
-        text(&unknown.stderr).contains("existing gauges: ") && text(&unknown.stderr).contains("x"),
-        "{}",
-        text(&unknown.stderr)
-    );
+    assert_stderr(&machine.bruit(&["agg", "get", "y", "--wait", "20s", "--agent", "a"]), 6, &["existing gauges: ", "x"]);
     assert_exit(&machine.bruit(&["agg", "watch", "y", "--wait", "20s", "--agent", "a"]), 6);
     assert_exit(&machine.bruit(&["agg", "get", "x", "--node", "nobody", "--agent", "a"]), 6);
 }
@@ -100,9 +88,7 @@ fn invalid_gauges_are_rejected() {
     let (_a, _) = machine.start("a", &["-c", &config]);
     let assert_rejected = |name: &str, value: &str, parts: &[&str]| {
         let out = machine.bruit(&["agg", "set", name, value]);
-        assert_exit(&out, 7);
-        let stderr = text(&out.stderr);
-        parts.iter().for_each(|part| assert!(stderr.contains(part), "{name} {value}: {stderr}"));
+        assert_stderr(&out, 7, parts);
     };
     assert_rejected("load", "101", &["load = 101", "outside the range 0 to 100"]);
     assert_rejected("load", "1,5", &["`1,5` is not a number", "1.5"]);
@@ -142,86 +128,49 @@ fn query_reports_paused_member_as_missing_and_ignores_dead_member() {
     assert_eq!((&rest["answered"], &rest["missing"], &rest["sum"]), (&json!(2), &json!([]), &json!(4.0)));
 }
 
-/// A running `bruit agg watch` process and its output.
-struct Watch {
-    child: Child,
-    lines: Lines<BufReader<ChildStdout>>,
-}
-
-impl Watch {
-    fn start(machine: &Machine, args: &[&str]) -> Watch {
-        let mut child = machine.command(args).stdout(Stdio::piped()).spawn().expect("the command runs");
-        let lines = BufReader::new(child.stdout.take().expect("piped")).lines();
-        Watch { child, lines }
-    }
-
-    /// Reads lines until one satisfies `predicate`.
-    #[track_caller]
-    fn until(&mut self, predicate: impl Fn(&str) -> bool) {
-        let deadline = Deadline::new();
-        loop {
-            let line = self.lines.next().expect("the stream stays open").expect("UTF-8 text");
-            if predicate(&line) {
-                return;
-            }
-            deadline.check(line);
-        }
-    }
-}
-
-impl Drop for Watch {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-}
-
 /// One agent runs the query on behalf of all watchers. If it crashes, another takes over.
 #[test]
 fn watch_survives_crash_of_querying_agent() {
     let machine = Machine::new();
     let [a, _b, c] = start_with_gauges(&machine, &[]);
-    let mut watches = ["a", "b", "c"].map(|name| Watch::start(&machine, &["agg", "watch", "x", "--fn", "sum", "--agent", name]));
-    let mut tops = Watch::start(&machine, &["agg", "watch", "x", "--fn", "top:1", "--agent", "b"]);
-    watches.iter_mut().for_each(|watch| watch.until(|line| line == "6  (3 of 3 responded)"));
-    tops.until(|line| line == "3 c  (3 of 3 responded)");
+    let mut watches = ["a", "b", "c"].map(|name| machine.follow(&["agg", "watch", "x", "--fn", "sum", "--agent", name]));
+    let mut tops = machine.follow(&["agg", "watch", "x", "--fn", "top:1", "--agent", "b"]);
+    for watch in &mut watches {
+        watch.wait_for_line("6  (3 of 3 responded)");
+    }
+    tops.wait_for_line("3 c  (3 of 3 responded)");
     assert_exit(&machine.bruit(&["agg", "set", "x", "10", "--agent", "a"]), 0);
-    watches.iter_mut().for_each(|watch| watch.until(|line| line == "15  (3 of 3 responded)"));
+    for watch in &mut watches {
+        watch.wait_for_line("15  (3 of 3 responded)");
+    }
     // Two of the three agents crash in turn. The querying agent is either one of them or the survivor.
     let [_, watch_b, watch_c] = &mut watches;
     drop(a);
-    watch_b.until(|line| line == "5  (2 of 2 responded)");
-    watch_c.until(|line| line == "5  (2 of 2 responded)");
+    watch_b.wait_for_line("5  (2 of 2 responded)");
+    watch_c.wait_for_line("5  (2 of 2 responded)");
     drop(c);
-    watch_b.until(|line| line == "2  (1 of 1 responded)");
-    tops.until(|line| line == "2 b  (1 of 1 responded)");
+    watch_b.wait_for_line("2  (1 of 1 responded)");
+    tops.wait_for_line("2 b  (1 of 1 responded)");
 }
 
 /// A standing query from `aggregate.keep` is exported as metrics, survives peer crashes, and is removed with the setting.
 #[test]
 fn standing_query_is_exported_as_metrics() {
     let machine = Machine::new();
-    let config = machine.path("bruit.toml");
-    std::fs::write(&config, "[aggregate]\nkeep = [\"x\"]\n").expect("a file");
+    let config = machine.write("bruit.toml", "[aggregate]\nkeep = [\"x\"]\n");
     let [_a, b, c] = start_with_gauges(&machine, &["-c", &config]);
-    let wait_for_metrics = |lines: &[&str]| {
-        let deadline = Deadline::new();
-        loop {
-            let page = get(&machine, "/metrics").1;
-            if lines.iter().all(|line| page.contains(&format!("\n{line}\n"))) {
-                return page;
-            }
-            deadline.pause(format_args!("{page}"));
-        }
-    };
     let stat = |stat: &str, value: u32| format!("bruit_aggregate{{name=\"x\",stat=\"{stat}\"}} {value}");
     let all = [stat("count", 3), stat("sum", 6), stat("average", 2), stat("min", 1), stat("max", 3)];
-    let page = wait_for_metrics(&all.each_ref().map(String::as_str));
+    let page = wait_for_metrics(&machine, &all.each_ref().map(String::as_str));
     assert!(page.contains("\nbruit_aggregate_age_seconds{name=\"x\"} "), "{page}");
+    let wait_for_survivors = |count: u32, sum: u32| {
+        let [answered, members] = ["answered", "members"].map(|metric| format!("bruit_aggregate_{metric}{{name=\"x\"}} {count}"));
+        wait_for_metrics(&machine, &[&stat("sum", sum), &answered, &members]);
+    };
     drop(c);
-    wait_for_metrics(&[&stat("sum", 3), "bruit_aggregate_answered{name=\"x\"} 2", "bruit_aggregate_members{name=\"x\"} 2"]);
+    wait_for_survivors(2, 3);
     drop(b);
-    wait_for_metrics(&[&stat("sum", 1), "bruit_aggregate_answered{name=\"x\"} 1", "bruit_aggregate_members{name=\"x\"} 1"]);
+    wait_for_survivors(1, 1);
     std::fs::write(&config, "# nothing\n").expect("a file");
     assert_eq!(machine.json(&["reload"])["changed"], json!(["aggregate.keep"]));
     assert!(!get(&machine, "/metrics").1.contains("bruit_aggregate"));

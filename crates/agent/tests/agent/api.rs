@@ -1,15 +1,15 @@
 //! The HTTP API: status codes, problem details, and conformance to the OpenAPI document.
 
 use crate::http::{connect, get, post};
-use crate::machine::{Machine, assert_exit, count_alive};
+use crate::machine::{Machine, assert_exit, start_one};
+use crate::schema::{validate, validate_response};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Write};
 
 #[test]
 fn routes_return_expected_statuses_and_problems() {
-    let machine = Machine::new();
-    let (_a, _) = machine.start("a", &["--tag", "role=web"]);
+    let (machine, _a) = start_one(&["--tag", "role=web"]);
     assert_exit(&machine.bruit(&["wait", "--timeout", "2m", "--agent", "a"]), 0);
     for path in
         ["/v1/info", "/v1/members", "/v1/members?status=alive", "/v1/members/a", "/v1/health", "/livez", "/readyz", "/metrics"]
@@ -61,45 +61,19 @@ fn routes_return_expected_statuses_and_problems() {
     crate::wait::until("the agent is healthy", || machine.health(&[])["ok"] == true);
 }
 
-/// The OpenAPI document that an agent serves.
-struct Document(Value);
-
-impl Document {
-    fn fetch(machine: &Machine) -> Document {
-        let (status, body) = get(machine, "/v1/openapi.json");
-        assert_eq!(status, 200);
-        Document(serde_json::from_str(&body).expect("JSON"))
-    }
-
-    /// Validates `value` against a schema of the document.
-    #[track_caller]
-    fn validate(&self, schema: &Value, value: &Value) {
-        crate::schema::validate(&self.0, schema, value);
-    }
-
-    /// Validates a response against the schema of its method and route.
-    #[track_caller]
-    fn validate_response(&self, method: &str, path: &str, (status, body): (u16, String)) {
-        let responses = &self.0["paths"][path][method.to_lowercase()]["responses"];
-        let response = if status == 200 { &responses["200"] } else { &responses["default"] };
-        let (kind, content) = response["content"].as_object().and_then(|c| c.iter().next()).unwrap_or_else(|| panic!("{path}"));
-        let value = if kind.ends_with("json") { serde_json::from_str(&body).expect("JSON") } else { Value::String(body) };
-        self.validate(&content["schema"], &value);
-    }
-}
-
 #[test]
 fn every_response_matches_openapi() {
     let machine = Machine::new();
-    let schemas = machine.path("bruit.toml");
-    std::fs::write(&schemas, "[state.schema.load]\ntype = \"f64\"\nmax = 100\n[services.db]\nport = 5432\n").expect("a file");
+    let schemas = machine.write("bruit.toml", "[state.schema.load]\ntype = \"f64\"\nmax = 100\n[services.db]\nport = 5432\n");
     let options = ["--state-detector", "both", "--membership", "both", "--ring", "ready", "-c", &schemas];
     let (_a, at) = machine.start("a", &[&options[..], &["--tag", "role=web"]].concat());
     let (_b, other) = machine.start("b", &[&options[..], &["--join", &at]].concat());
-    machine.until(&["members", "--agent", "a"], |all| count_alive(all) == 2);
+    machine.wait_for_members(&["a"], 2);
     machine.until(&["state", "ls", "--phi", "--agent", "a"], |all| all["nodes"][0]["phi"].is_number());
     crate::wait::until("the catalog is synced", || get(&machine, "/v1/services").0 == 200);
-    let document = Document::fetch(&machine);
+    let (status, document) = get(&machine, "/v1/openapi.json");
+    assert_eq!(status, 200);
+    let document: Value = serde_json::from_str(&document).expect("JSON");
     let mut stream = connect(&machine, "a");
     stream.write_all(b"GET /v1/stream?packets=20 HTTP/1.1\r\nHost: x\r\nLast-Event-ID: 1.1\r\n\r\n").expect("sent");
     // Read concurrently: on a slow machine, the packet records would fill the socket's buffer before the agent leaves.
@@ -135,7 +109,7 @@ fn every_response_matches_openapi() {
     ];
     let mut covered: BTreeSet<(&str, &str)> = BTreeSet::from([("get", "/v1/stream")]);
     for path in reads {
-        document.validate_response("GET", path, get(&machine, path));
+        validate_response(&document, "GET", path, get(&machine, path));
         covered.insert(("get", path));
     }
     let requests = [
@@ -235,11 +209,11 @@ fn every_response_matches_openapi() {
         ("POST", "/v1/leave", "/v1/leave", ""),
     ];
     for (method, path, request, body) in &requests {
-        document.validate_response(method, path, post(&machine, method, request, body));
+        validate_response(&document, method, path, post(&machine, method, request, body));
     }
     let methods: Vec<String> = requests.iter().map(|x| x.0.to_lowercase()).collect();
     covered.extend(requests.iter().zip(&methods).map(|(x, method)| (method.as_str(), x.1)));
-    let described = document.0["paths"].as_object().expect("paths").iter();
+    let described = document["paths"].as_object().expect("paths").iter();
     let described = described
         .flat_map(|(path, operations)| operations.as_object().expect("methods").keys().map(move |m| (m.as_str(), path.as_str())));
     // The routes that only the demo serves are covered by its own tests.
@@ -248,12 +222,12 @@ fn every_response_matches_openapi() {
     assert!(missed.is_empty(), "routes that were not requested: {missed:?}");
 
     // The agent has left, so the stream ends.
-    let event_schema = &document.0["paths"]["/v1/stream"]["get"]["responses"]["200"]["content"]["text/event-stream"]["schema"];
+    let event_schema = &document["paths"]["/v1/stream"]["get"]["responses"]["200"]["content"]["text/event-stream"]["schema"];
     let mut kinds = BTreeSet::new();
     for line in stream.join().expect("the reader does not panic") {
         if let Some(data) = line.strip_prefix("data: ") {
             let data: Value = serde_json::from_str(data).expect("JSON");
-            document.validate(event_schema, &data);
+            validate(&document, event_schema, &data);
             kinds.insert(data["kind"].as_str().expect("a kind").to_owned());
         }
     }

@@ -1,5 +1,6 @@
 //! Output and exit codes of the commands that need no running agent: `demo`, `bench`, `lab` and others.
 
+use crate::machine::{assert_exit, assert_stderr, json_lines, text};
 use crate::share::low_priority;
 use serde_json::Value;
 use std::net::TcpListener;
@@ -20,17 +21,19 @@ fn scratch() -> PathBuf {
     folder
 }
 
-fn text(bytes: &[u8]) -> String {
-    String::from_utf8_lossy(bytes).into_owned()
-}
-
-fn lines(out: &Output) -> Vec<Value> {
-    text(&out.stdout).lines().map(|line| serde_json::from_str(line).unwrap_or_else(|e| panic!("{line}: {e}"))).collect()
-}
-
+/// Runs a command with `-o json`, asserts that it succeeds, and returns its lines.
 #[track_caller]
-fn assert_exit(out: &Output, code: i32) {
-    assert_eq!(out.status.code(), Some(code), "{}{}", text(&out.stdout), text(&out.stderr));
+fn json(args: &[&str]) -> Vec<Value> {
+    let out = bruit(&[args, &["-o", "json"]].concat());
+    assert_exit(&out, 0);
+    json_lines(&out)
+}
+
+/// Asserts that the replay command of a row prints the same row.
+#[track_caller]
+fn assert_replays(row: &Value) {
+    let command = row["replay"].as_str().and_then(|line| line.strip_prefix("bruit ")).expect("a command");
+    assert_eq!(json(&command.split(' ').collect::<Vec<_>>()), std::slice::from_ref(row), "{command}");
 }
 
 #[test]
@@ -48,7 +51,7 @@ fn demo_script_completes_every_scene_with_partial_membership() {
 #[track_caller]
 fn assert_demo_plays(options: &[&str], scenes: &str) {
     let out = bruit(&[&["demo", "--script", "--nodes", "8", "-o", "json"], options].concat());
-    let steps = lines(&out);
+    let steps = json_lines(&out);
     assert_exit(&out, steps.iter().any(|step| step["ok"] == false).into());
     let names: Vec<&str> = steps.iter().filter_map(|s| s["step"].as_str()).collect();
     assert_eq!(names.join(" "), scenes);
@@ -93,9 +96,7 @@ fn usage_error_exits_2() {
 #[test]
 fn empty_key_or_name_is_a_usage_error() {
     for command in [["kv", "get"], ["state", "get"], ["agg", "get"], ["ring", "lookup"]] {
-        let out = bruit(&[command[0], command[1], ""]);
-        assert_exit(&out, 2);
-        assert!(text(&out.stderr).contains("a value is required"), "{}", text(&out.stderr));
+        assert_stderr(&bruit(&[command[0], command[1], ""]), 2, &["a value is required"]);
     }
 }
 
@@ -103,26 +104,20 @@ fn empty_key_or_name_is_a_usage_error() {
 fn replay_of_invalid_case_file_exits_78() {
     let file = scratch().join("no.case");
     std::fs::write(&file, "{}").expect("a file");
-    let out = bruit(&["lab", "replay", file.to_str().expect("UTF-8")]);
-    assert_exit(&out, 78);
-    assert!(text(&out.stderr).contains("no.case is not a valid case file"), "{}", text(&out.stderr));
+    assert_stderr(&bruit(&["lab", "replay", file.to_str().expect("UTF-8")]), 78, &["no.case is not a valid case file"]);
     assert_exit(&bruit(&["lab", "replay", "there-is-none"]), 78);
 }
 
 #[test]
 fn lab_check_passes_a_few_seeds() {
-    let out = bruit(&["lab", "check", "--seeds", "3", "--seed", "11", "-o", "json"]);
-    assert_exit(&out, 0);
-    let report = &lines(&out)[0];
+    let report = &json(&["lab", "check", "--seeds", "3", "--seed", "11"])[0];
     assert_eq!((&report["cases"], &report["first_seed"]), (&3.into(), &11.into()));
     assert_eq!(report["failures"], Value::Array(Vec::new()));
 }
 
 #[test]
 fn virtual_cluster_bench_prints_results() {
-    let out = bruit(&["bench", "cluster", "--nodes", "8", "--virtual", "--trials", "2", "-o", "json"]);
-    assert_exit(&out, 0);
-    let figures = &lines(&out)[0];
+    let figures = &json(&["bench", "cluster", "--nodes", "8", "--virtual", "--trials", "2"])[0];
     assert_eq!((&figures["nodes"], &figures["trials"]), (&8.into(), &2.into()));
     for figure in ["join_all_ms", "idle_bytes_per_node_s", "event_all_ms", "crash_all_ms", "delta_bytes"] {
         assert!(figures[figure]["median"].is_f64(), "{figure}: {figures}");
@@ -135,7 +130,7 @@ fn events_bench_counts_sent_and_delivered_events() {
     let run = ["bench", "events", "--agents", "3", "--rate", "60", "--for", "2s"];
     let out = bruit(&[&run[..], &["-o", "json"]].concat());
     assert_exit(&out, 0);
-    let report = &lines(&out)[0];
+    let report = &json_lines(&out)[0];
     let (sent, each) = (report["sent"].as_u64().expect("a number"), report["each"].as_array().expect("a list"));
     assert!(sent > 0 && report["missed"] == 0 && each.len() == 3, "{report}");
     assert!(each.iter().all(|row| row["delivered"] == sent && row["missed"] == 0 && row["repeated"] == 0), "{report}");
@@ -157,34 +152,28 @@ fn agent_bench_reports_members_and_missed_bounds() {
 
 #[test]
 fn state_bench_prints_results() {
-    let out = bruit(&["bench", "state", "--nodes", "12", "--virtual", "--detector", "phi", "--alone", "3", "-o", "json"]);
-    assert_exit(&out, 0);
-    let settings = lines(&out)[0]["settings"].as_array().expect("a list").clone();
+    let report = &json(&["bench", "state", "--nodes", "12", "--virtual", "--detector", "phi", "--alone", "3"])[0];
+    let settings = report["settings"].as_array().expect("a list");
     assert_eq!(settings.len(), 2);
-    for setting in &settings {
+    for setting in settings {
         for figure in ["join_all_ms", "idle_bytes_per_node_s", "set_all_ms", "largest_packet"] {
             assert!(setting[figure]["median"].is_f64(), "{figure}: {setting}");
         }
     }
-    assert_eq!(lines(&out)[0]["bounds"][0]["kept"], true);
-    let out = bruit(&["bench", "state", "--nodes", "8", "--virtual", "--detector", "swim", "-o", "json"]);
-    assert_exit(&out, 0);
-    let settings = &lines(&out)[0]["settings"];
+    assert_eq!(report["bounds"][0]["kept"], true);
+    let settings = &json(&["bench", "state", "--nodes", "8", "--virtual", "--detector", "swim"])[0]["settings"];
     assert!(settings[0]["idle_added_bytes_per_node_s"]["median"].as_f64().is_some_and(|added| added > 0.0), "{settings}");
 }
 
 #[test]
 fn soak_counts_false_deaths() {
-    let out = bruit(&["bench", "cluster", "--nodes", "8", "--virtual", "--udp-loss", "5", "--soak", "10m", "-o", "json"]);
-    assert_exit(&out, 0);
-    assert_eq!(lines(&out)[0]["false_deaths"], 0.0);
+    let report = &json(&["bench", "cluster", "--nodes", "8", "--virtual", "--udp-loss", "5", "--soak", "10m"])[0];
+    assert_eq!(report["false_deaths"], 0.0);
 }
 
 #[test]
 fn paper_results_are_compared_with_published_values() {
-    let out = bruit(&["lab", "paper", "cassandra-wiki", "-o", "json"]);
-    assert_exit(&out, 0);
-    let verdicts = lines(&out)[0]["verdicts"].as_array().expect("a list").clone();
+    let verdicts = json(&["lab", "paper", "cassandra-wiki"])[0]["verdicts"].as_array().expect("a list").clone();
     assert_eq!(verdicts.len(), 3);
     for verdict in &verdicts {
         assert!(verdict["ok"] == true && verdict["seen"] == verdict["bound"] && verdict["claim"].is_string(), "{verdict}");
@@ -194,9 +183,7 @@ fn paper_results_are_compared_with_published_values() {
         output.contains("10.0.0.1:1259909635:325 10.0.0.2:1259911052:61") && output.contains("that were not requested"),
         "{output}"
     );
-    let out = bruit(&["lab", "paper", "cassandra-round", "--rounds", "20000", "-o", "json"]);
-    assert_exit(&out, 0);
-    let paper = &lines(&out)[0];
+    let paper = &json(&["lab", "paper", "cassandra-round", "--rounds", "20000"])[0];
     assert!(paper["ok"] == true && paper["verdicts"][0]["bound"][1].is_f64(), "{paper}");
 }
 
@@ -220,15 +207,12 @@ fn paper_is_plotted_as_text() {
     assert!(claim.is_some_and(|line| line.contains('●') && line.contains(" to ")), "{output}");
     let unwritable = scratch().join("no-folder/x.svg");
     let out = bruit(&["lab", "paper", "cassandra-wiki", "--svg", unwritable.to_str().expect("UTF-8")]);
-    assert_exit(&out, 78);
-    assert!(text(&out.stderr).contains("cannot write"), "{}", text(&out.stderr));
+    assert_stderr(&out, 78, &["cannot write"]);
 }
 
 #[test]
 fn article_claims_are_reported_as_rows() {
-    let out = bruit(&["lab", "article", "rumor-ends", "rumor-bounded", "--quick", "-o", "json"]);
-    assert_exit(&out, 0);
-    let rows = lines(&out);
+    let rows = json(&["lab", "article", "rumor-ends", "rumor-bounded", "--quick"]);
     let names: Vec<&Value> = rows.iter().map(|row| &row["row"]).collect();
     assert_eq!(names, ["rumor-bounded", "rumor-ends"], "rows follow the order of the article");
     for row in &rows {
@@ -253,7 +237,7 @@ fn papers_and_claims_take_a_seed() {
         assert_eq!(text(&run(&["--seed", "1"]).stdout), default);
         assert!(other.strip_prefix("seed 2\n").is_some_and(|results| results != default), "{other}");
         let random = run(&["--seed", "random", "-o", "json"]);
-        assert_eq!(run(&["--seed", &lines(&random)[0]["seed"].to_string(), "-o", "json"]).stdout, random.stdout);
+        assert_eq!(run(&["--seed", &json_lines(&random)[0]["seed"].to_string(), "-o", "json"]).stdout, random.stdout);
     }
 }
 
@@ -270,9 +254,7 @@ fn broken_pipe_exits_silently() {
 
 #[test]
 fn papers_are_listed() {
-    let out = bruit(&["lab", "paper", "--list", "-o", "json"]);
-    assert_exit(&out, 0);
-    let papers: Vec<Value> = lines(&out).into_iter().map(|line| line["paper"].clone()).collect();
+    let papers: Vec<Value> = json(&["lab", "paper", "--list"]).into_iter().map(|line| line["paper"].clone()).collect();
     let state = ["cassandra-wiki", "cassandra-round", "phi", "scuttlebutt"];
     let epidemics = ["demers-1", "demers-2", "demers-3", "demers-antientropy", "reconcile", "rounds", "multicast"];
     let overlays = ["demers-spatial", "averaging", "hyparview", "plumtree", "ring"];
@@ -286,9 +268,7 @@ fn papers_are_listed() {
 
 #[test]
 fn state_run_is_printed_round_by_round() {
-    let out = bruit(&["lab", "run", "state", "--peers", "1", "-n", "6", "--seed", "2", "-o", "json"]);
-    assert_exit(&out, 0);
-    let rounds = lines(&out);
+    let rounds = json(&["lab", "run", "state", "--peers", "1", "-n", "6", "--seed", "2"]);
     assert!(rounds.iter().all(|round| round["picks"].as_array().is_some_and(|picks| picks.len() == 6)), "{rounds:?}");
     assert_eq!(rounds.last().map(|round| &round["know"]), Some(&6.into()));
     let output = text(&bruit(&["lab", "run", "state", "-n", "6", "--seed", "2"]).stdout);
@@ -302,9 +282,7 @@ fn rumor_run_is_printed_by_cycle_and_its_replay_command_reproduces_it() {
     let faults = ["--nodes", "50", "--loss", "5%", "--crash", "20%@3", "--cut", "2..4", "--seed", "7"];
     let rules = ["lab", "run", "rumor", "--exchange", "push", "--k", "2", "--step"];
     let args = [&rules[..], &faults].concat();
-    let out = bruit(&[&args[..], &["-o", "json"]].concat());
-    assert_exit(&out, 0);
-    let rows = lines(&out);
+    let rows = json(&args);
     let (last, rounds) = rows.split_last().expect("lines");
     let live = |round: &Value| ["susceptible", "infective", "removed"].iter().filter_map(|of| round[of].as_u64()).sum::<u64>();
     assert_eq!((live(&rounds[1]), live(&rounds[2])), (50, 40));
@@ -327,34 +305,31 @@ fn rumor_run_is_printed_by_cycle_and_its_replay_command_reproduces_it() {
         assert!(text(&cut_off.stdout).contains("cut off after 2 cycles: the item was still spreading at the horizon"));
         let slow = bruit(&["lab", command, "direct-mail:burst=1", "--nodes", "1100", "-o", "json"]);
         assert_exit(&slow, 0);
-        assert!(lines(&slow)[0]["residue"] == 0.0 && text(&slow.stdout).contains("--horizon 1099 "), "{}", text(&slow.stdout));
+        let printed = text(&slow.stdout);
+        assert!(json_lines(&slow)[0]["residue"] == 0.0 && printed.contains("--horizon 1099 "), "{printed}");
     }
 }
 
 #[test]
 fn lab_run_supports_backup_anti_entropy_root_crash_and_churn() {
-    let json = |args: &[&str]| {
-        let out = bruit(&[&["lab", "run"][..], args, &["--nodes", "100", "-o", "json"]].concat());
-        assert_exit(&out, 0);
-        let row = lines(&out).remove(0);
-        let command = row["replay"].as_str().and_then(|line| line.strip_prefix("bruit ")).expect("a command");
-        let replayed = bruit(&[&command.split(' ').collect::<Vec<_>>()[..], &["-o", "json"]].concat());
-        assert_eq!(lines(&replayed), std::slice::from_ref(&row), "{command}");
+    let run = |args: &[&str]| {
+        let row = json(&[&["lab", "run"][..], args, &["--nodes", "100"]].concat()).remove(0);
+        assert_replays(&row);
         row
     };
-    let with_anti_entropy = json(&["rumor", "--k", "1", "--sync-every", "10", "--rumor-every", "2"]);
+    let with_anti_entropy = run(&["rumor", "--k", "1", "--sync-every", "10", "--rumor-every", "2"]);
     assert_eq!(
         (&with_anti_entropy["setup"], &with_anti_entropy["residue"]),
         (&"rumor:k=1,rumor-every=2,sync-every=10".into(), &0.0.into())
     );
     assert!(with_anti_entropy["found"].as_f64() > Some(0.0), "{with_anti_entropy}");
     for mode in ["mail", "tree:fan-out=4"] {
-        let multicast = json(&["multicast", "--mode", mode, "--crash", "root@50%", "--seed", "100"]);
-        assert_eq!(multicast, json(&[mode, "--crash", "root@50%", "--seed", "100"]), "both spellings give the same run");
+        let multicast = run(&["multicast", "--mode", mode, "--crash", "root@50%", "--seed", "100"]);
+        assert_eq!(multicast, run(&[mode, "--crash", "root@50%", "--seed", "100"]), "both spellings give the same run");
         assert!(multicast["residue"].as_f64().is_some_and(|residue| (0.1..0.8).contains(&residue)), "{multicast}");
     }
-    assert_eq!(json(&["multicast", "--mode", "gossip:k=4"])["setup"], "rumor:k=4");
-    let churned = json(&["rumor", "--churn", "1%", "--horizon", "50"]);
+    assert_eq!(run(&["multicast", "--mode", "gossip:k=4"])["setup"], "rumor:k=4");
+    let churned = run(&["rumor", "--churn", "1%", "--horizon", "50"]);
     assert!(churned["wasted"].as_f64() > Some(0.0) && churned["cycles"] == 50, "{churned}");
     let output = text(&bruit(&["lab", "compare", "antientropy", "rumor", "--churn", "1%", "--horizon", "30"]).stdout);
     assert!(output.starts_with("1000 nodes, 0% of messages lost, 1% churn per cycle, seed 1\n"), "{output}");
@@ -364,9 +339,7 @@ fn lab_run_supports_backup_anti_entropy_root_crash_and_churn() {
         (&["multicast", "--mode", "tree:k=1"], "tree has no setting k"),
         (&["rumor", "--churn", "11%"], "expected the percentage of nodes that leave per cycle, between 0 and 10"),
     ] {
-        let out = bruit(&[&["lab", "run"][..], invalid].concat());
-        assert_exit(&out, 2);
-        assert!(text(&out.stderr).contains(message), "{invalid:?}: {}", text(&out.stderr));
+        assert_stderr(&bruit(&[&["lab", "run"][..], invalid].concat()), 2, &[message]);
     }
 }
 
@@ -402,30 +375,19 @@ fn partial_views_survive_mass_failure() {
         let help = text(&bruit(&["lab", "run", protocol, "--help"]).stdout);
         assert!(help.to_lowercase().starts_with(protocol) && help.contains("--fail"), "{help}");
     }
-    let run = ["lab", "run", "hyparview", "--nodes", "200", "--fail", "80", "--cycles", "3", "--items", "20"];
-    let out = bruit(&[&run[..], &["-o", "json"]].concat());
-    assert_exit(&out, 0);
-    let row = &lines(&out)[0];
+    let row = &json(&["lab", "run", "hyparview", "--nodes", "200", "--fail", "80", "--cycles", "3", "--items", "20"])[0];
     assert!(row["live"] == 40 && row["largest_island"] == 40 && row["last"] == 1.0, "{row}");
-    let command = row["replay"].as_str().and_then(|line| line.strip_prefix("bruit ")).expect("a command");
-    let replayed = bruit(&[&command.split(' ').collect::<Vec<_>>()[..], &["-o", "json"]].concat());
-    assert_eq!(lines(&replayed)[0], *row);
+    assert_replays(row);
 }
 
 #[test]
 fn setups_are_run_and_compared_under_the_same_faults() {
     let faults = ["--nodes", "50", "--loss", "10%", "--crash", "20%@2", "--seed", "7"];
     let setups = ["anti-entropy:exchange=pull", "tree:fan-out=4,repair=ack", "direct-mail:known=80%", "gossip:k=2"];
-    let compared = bruit(&[&["lab", "compare"][..], &setups, &faults, &["-o", "json"]].concat());
-    assert_exit(&compared, 0);
-    let compared = lines(&compared);
+    let compared = json(&[&["lab", "compare"][..], &setups, &faults].concat());
     for (setup, row) in setups.iter().zip(&compared) {
-        let single_run = bruit(&[&["lab", "run", setup][..], &faults, &["-o", "json"]].concat());
-        assert_exit(&single_run, 0);
-        assert_eq!(lines(&single_run), std::slice::from_ref(row));
-        let command = row["replay"].as_str().and_then(|line| line.strip_prefix("bruit ")).expect("a command");
-        let replayed = bruit(&[&command.split(' ').collect::<Vec<_>>()[..], &["-o", "json"]].concat());
-        assert_eq!(lines(&replayed), std::slice::from_ref(row));
+        assert_eq!(json(&[&["lab", "run", setup][..], &faults].concat()), std::slice::from_ref(row));
+        assert_replays(row);
     }
     let average = text(&bruit(&[&["lab", "compare", "flow-updating", "push"][..], &faults].concat()).stdout);
     let columns: Vec<Vec<&str>> = average.lines().skip(1).map(|line| line.split_whitespace().collect()).collect();
@@ -445,9 +407,7 @@ fn setups_are_run_and_compared_under_the_same_faults() {
         (&["compare", "tree", "--crash", "3"], "expected a percentage of nodes and a cycle"),
         (&["compare", "tree", "--nodes", "1"], "--nodes must be from 2 to 10000000"),
     ] {
-        let out = bruit(&[&["lab"][..], invalid].concat());
-        assert_exit(&out, 2);
-        assert!(text(&out.stderr).contains(message), "{invalid:?}: {}", text(&out.stderr));
+        assert_stderr(&bruit(&[&["lab"][..], invalid].concat()), 2, &[message]);
     }
 }
 
@@ -455,9 +415,7 @@ fn setups_are_run_and_compared_under_the_same_faults() {
 fn every_setting_changes_the_hash_of_a_run_with_latency() {
     let hash = |more: &[&str]| {
         let args = [&["lab", "run", "rumor", "--nodes", "60", "--latency", "20ms..400ms"], more].concat();
-        let out = bruit(&[&args[..], &["-o", "json"]].concat());
-        assert_exit(&out, 0);
-        let rows = lines(&out);
+        let rows = json(&args);
         assert_eq!(rows.len(), 1);
         let (hash, replay) = (rows[0]["hash"].as_str().expect("a hash"), rows[0]["replay"].as_str().expect("a command"));
         let replayed = text(&bruit(&replay.split(' ').skip(1).collect::<Vec<_>>()).stdout);
@@ -478,9 +436,7 @@ fn every_setting_changes_the_hash_of_a_run_with_latency() {
 
 #[test]
 fn detectors_are_compared_on_the_same_crash() {
-    let out = bruit(&["lab", "compare", "phi", "swim", "--crash", "1", "-n", "8", "--loss", "1", "-o", "json"]);
-    assert_exit(&out, 0);
-    let rows = lines(&out);
+    let rows = json(&["lab", "compare", "phi", "swim", "--crash", "1", "-n", "8", "--loss", "1"]);
     assert_eq!((&rows[0]["detector"], &rows[1]["detector"]), (&"phi".into(), &"swim".into()));
     assert!(rows.iter().all(|row| row["all_s"].is_f64() && row["false_positives"] == 0), "{rows:?}");
     let output = text(&bruit(&["lab", "compare", "swim", "-n", "8"]).stdout);
@@ -512,7 +468,7 @@ fn leave_with_a_name_points_to_both_alternatives() {
 fn version_and_completion() {
     let version = format!("bruit {}\n", env!("CARGO_PKG_VERSION"));
     assert_eq!(text(&bruit(&["version"]).stdout), version);
-    assert_eq!(lines(&bruit(&["version", "-o", "json"]))[0]["version"], env!("CARGO_PKG_VERSION"));
+    assert_eq!(json_lines(&bruit(&["version", "-o", "json"]))[0]["version"], env!("CARGO_PKG_VERSION"));
     for shell in ["bash", "zsh", "fish"] {
         let out = bruit(&["completion", shell]);
         assert_exit(&out, 0);

@@ -3,7 +3,7 @@
 
 use crate::debian::run;
 use crate::house::repository::root;
-use crate::machine::{Machine, count_alive};
+use crate::machine::Machine;
 use crate::metrics_listener::request;
 use crate::wait::until;
 use std::path::Path;
@@ -49,7 +49,7 @@ fn services_form_a_cluster_that_prometheus_can_scrape() {
     let check = &words(&compose["x-agent"]["healthcheck"]["test"])[2..];
     for name in names {
         until("the container is healthy", || machine.bruit(&[check, &["--agent", name]].concat()).status.success());
-        machine.until(&["members", "--agent", name], |all| count_alive(all) == 3);
+        machine.wait_for_members(&[name], 3);
     }
     let prometheus = yaml("contrib/prometheus/prometheus.yml");
     for target in words(&prometheus["scrape_configs"][0]["static_configs"][0]["targets"]) {

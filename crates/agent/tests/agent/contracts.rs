@@ -2,7 +2,7 @@
 //! is covered without further work, unless it needs arguments in [`EXAMPLES`].
 
 use crate::http::post;
-use crate::machine::{Agent, Machine, assert_exit, count_alive, text};
+use crate::machine::{Agent, Machine, assert_exit, start_one, text};
 use crate::{share, wait};
 use serde_json::Value;
 use std::fs::{self, File};
@@ -153,8 +153,8 @@ impl Fixture {
     fn new() -> Fixture {
         let fixture = Fixture { machine: Machine::new(), peer: String::new() };
         let packet = include_str!("../../../../docs/wire.md").split("$ echo ").nth(1).and_then(|rest| rest.split(' ').next());
-        fs::write(fixture.machine.path("packets.hex"), packet.unwrap()).unwrap();
-        fs::write(fixture.machine.path("export.jsonl"), "{\"key\":\"imported\",\"value\":\"1\"}\n").unwrap();
+        fixture.machine.write("packets.hex", packet.unwrap());
+        fixture.machine.write("export.jsonl", "{\"key\":\"imported\",\"value\":\"1\"}\n");
         fixture.machine.key("cluster.key");
         assert_exit(&fixture.run("lab sweep push --vary nodes=10,20 --runs 1 --to runs.csv"), 0);
         fixture
@@ -202,7 +202,7 @@ impl Fixture {
         let stdout = self.machine.0.join(stdout);
         let commands = COMMANDS.iter().filter(|leaf| !NOT_RUN.contains(&leaf.name.as_str()));
         let (last, first): (Vec<_>, Vec<_>) = commands.partition(|leaf| leaf.name == "force-leave");
-        self.machine.until(&["members", "--agent", "a"], |all| count_alive(all) == 2);
+        self.machine.wait_for_members(&["a"], 2);
         for leaf in first.into_iter().chain(last).chain(COMMANDS.iter().filter(|leaf| leaf.name == "leave")) {
             self.populate();
             let mut command = self.command(&format!("-o {format} {} {}", leaf.name, leaf.example()));
@@ -255,7 +255,7 @@ fn every_unusable_file_exits_78() {
     // The flags of these two depend on each other.
     let commands = COMMANDS.iter().filter(|leaf| !["handle", "observe"].contains(&leaf.name.as_str()));
     let mut lines: Vec<String> = commands.flat_map(|leaf| leaf.with_path(path)).collect();
-    fs::write(fixture.machine.path("handlers.toml"), "handlers.a = { filter = 'user', command = ['true'] }").unwrap();
+    fixture.machine.write("handlers.toml", "handlers.a = { filter = 'user', command = ['true'] }");
     let handle = ["--file PATH", "--file handlers.toml --cursor-dir PATH", "user --cursor PATH -- true"];
     lines.extend(handle.map(|arguments| format!("handle {}", arguments.replace("PATH", path))));
     let observe =
@@ -304,8 +304,7 @@ fn an_agent_is_reached_by_url_or_by_its_longest_name() {
 
 #[test]
 fn every_route_reads_or_refuses_each_query_parameter() {
-    let machine = Machine::new();
-    let _agent = machine.start("a", &["--ring", "ready"]);
+    let (machine, _agent) = start_one(&["--ring", "ready"]);
     let document: Value = serde_json::from_str(bruit_api::OPENAPI).unwrap();
     let paths = document["paths"].as_object().unwrap().iter();
     for (path, item) in paths.filter(|(path, _)| !path.starts_with("/v1/demo/") && *path != "/v1/scenes") {

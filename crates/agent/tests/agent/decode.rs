@@ -1,12 +1,12 @@
 //! `bruit decode`, tested with generated packets and the test vectors of docs/wire.md.
 
+use crate::machine::{assert_exit, json_lines, run_with_input, text};
 use bruit::proto::{PeerId, Record, Tags, Wire};
 use bruit::stacks::Message;
 use bruit::stacks::swim::{self, Update};
 use bruit_wire::{EncryptionConfig, Envelope, KeyRing, Mode, Packer};
 use serde_json::Value;
-use std::io::Write;
-use std::process::{Command, Output, Stdio};
+use std::process::{Command, Output};
 use std::sync::Arc;
 
 const PAGE: &str = include_str!("../../../../docs/wire.md");
@@ -14,20 +14,12 @@ const KEY: &str = "000102030405060708090a0b0c0d0e0f101112131415161718191a1b1c1d1
 
 /// Runs `bruit decode` with `input` on standard input.
 fn decode(args: &[&str], input: &[u8]) -> Output {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_bruit"));
-    command.arg("decode").args(args).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut child = command.spawn().expect("the command runs");
-    child.stdin.take().expect("piped").write_all(input).expect("the input is written");
-    child.wait_with_output().expect("the process exits")
-}
-
-fn text(bytes: &[u8]) -> String {
-    String::from_utf8_lossy(bytes).into_owned()
+    run_with_input(Command::new(env!("CARGO_BIN_EXE_bruit")).arg("decode").args(args), input)
 }
 
 fn objects(out: &Output) -> Vec<Value> {
-    assert_eq!(out.status.code(), Some(0), "{}", text(&out.stderr));
-    text(&out.stdout).lines().map(|line| serde_json::from_str(line).expect("JSON")).collect()
+    assert_exit(out, 0);
+    json_lines(out)
 }
 
 /// Returns the test vectors of this kind, each as a list of key-value pairs.

@@ -1,41 +1,28 @@
 //! The demo's HTTP API, called as its page would call it.
 
-use crate::wait::{Deadline, TIMEOUT};
+use crate::machine::Follower;
+use crate::schema::{DOCUMENT, validate_as, validate_response};
+use crate::wait::{Deadline, TIMEOUT, poll};
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
-use std::process::{Child, ChildStdout, Command, Stdio};
-
-const DOCUMENT: &str = bruit_api::OPENAPI;
+use std::process::Command;
 
 /// A running demo with a few nodes and no scripted scenes.
 struct Demo {
-    child: Child,
-    /// Keeps the pipe open so that the demo can write to it. The remaining output is not read.
-    _lines: BufReader<ChildStdout>,
+    /// Its output after the first line is not read.
+    _process: Follower,
     at: String,
-    document: Value,
-}
-
-impl Drop for Demo {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
 }
 
 impl Demo {
     fn start(nodes: u32) -> Demo {
         let nodes = nodes.to_string();
         let args = ["demo", "--nodes", &nodes, "--http", "127.0.0.1:0", "--play", "-o", "json"];
-        let mut child =
-            Command::new(env!("CARGO_BIN_EXE_bruit")).args(args).stdout(Stdio::piped()).spawn().expect("the command runs");
-        let mut first = String::new();
-        let mut lines = BufReader::new(child.stdout.take().expect("piped"));
-        lines.read_line(&mut first).expect("a line");
-        let page = serde_json::from_str::<Value>(&first).expect("JSON")["page"].as_str().expect("a page").to_owned();
+        let mut process = Follower::spawn(Command::new(env!("CARGO_BIN_EXE_bruit")).args(args));
+        let page = process.until_json(|_| true)["page"].as_str().expect("a page").to_owned();
         let at = page.trim_start_matches("http://").trim_end_matches('/').to_owned();
-        Demo { child, _lines: lines, at, document: serde_json::from_str(DOCUMENT).expect("JSON") }
+        Demo { _process: process, at }
     }
 
     fn open(&self, head: &str, body: &str) -> TcpStream {
@@ -60,17 +47,7 @@ impl Demo {
         let body = if body.is_null() { String::new() } else { body.to_string() };
         let (head, body) = self.raw(method, path, &body);
         let status = head.split(' ').nth(1).and_then(|s| s.parse().ok()).expect("a status");
-        let value: Value = serde_json::from_str(&body).unwrap_or_else(|e| panic!("{e}: {body}"));
-        let responses = &self.document["paths"][route][method.to_lowercase()]["responses"];
-        let response = if status == 200 { &responses["200"] } else { &responses["default"] };
-        let schema = response["content"].as_object().and_then(|c| c.values().next()).unwrap_or_else(|| panic!("{route}"));
-        self.validate(&schema["schema"], &value);
-        (status, value)
-    }
-
-    #[track_caller]
-    fn validate(&self, schema: &Value, value: &Value) {
-        crate::schema::validate(&self.document, schema, value);
+        (status, validate_response(&DOCUMENT, method, route, (status, body)))
     }
 
     fn post(&self, what: &str, body: Value) -> u16 {
@@ -84,23 +61,15 @@ impl Demo {
 
     /// Polls `/v1/picture` until it satisfies `predicate`.
     fn until(&self, what: &str, predicate: impl Fn(&Value) -> bool) -> Value {
-        let deadline = Deadline::new();
-        loop {
-            let picture = self.picture();
-            if predicate(&picture) {
-                return picture;
-            }
-            deadline.pause(format_args!("{what}: {picture}"));
-        }
+        poll(what, || self.picture(), predicate)
     }
 
     /// Opens `/v1/stream` and returns its events, each validated against the OpenAPI schema.
     fn stream(&self, query: &str) -> impl Iterator<Item = Value> {
         let lines = BufReader::new(self.open(&format!("GET /v1/stream{query}"), "")).lines();
-        let schema = json!({ "$ref": "#/components/schemas/Happening" });
-        lines.map_while(Result::ok).filter_map(move |line| {
+        lines.map_while(Result::ok).filter_map(|line| {
             let data: Value = serde_json::from_str(line.strip_prefix("data: ")?).expect("JSON");
-            self.validate(&schema, &data);
+            validate_as("Happening", &data);
             Some(data)
         })
     }
@@ -242,12 +211,7 @@ fn packets_are_streamed_and_a_node_can_be_inspected() {
     let demo = Demo::start(4);
     demo.until("joined", |picture| all_alive(picture, 4));
     let (mut kinds, mut items) = (Vec::<String>::new(), demo.stream("?packets=50"));
-    let mut next = |kind: &str| loop {
-        let item = items.next().expect("the stream stays open");
-        if item["kind"] == kind {
-            return item;
-        }
-    };
+    let mut next = |kind: &str| items.find(|item| item["kind"] == kind).expect("the stream stays open");
     // A short run of packets may all belong to one protocol.
     let (deadline, mut seen) = (Deadline::new(), 0);
     while seen < 20 || !["swim.", "state."].iter().all(|protocol| kinds.iter().any(|kind| kind.starts_with(protocol))) {

@@ -2,8 +2,8 @@
 
 use crate::debian::{have, run};
 use crate::http::get;
-use crate::machine::{Agent, Machine, assert_exit, skipped, text};
-use crate::wait::{self, Deadline};
+use crate::machine::{Agent, Machine, assert_exit, assert_stderr, skipped, text};
+use crate::wait::{self, poll};
 use serde_json::Value;
 use std::fs;
 use std::process::Command;
@@ -33,14 +33,8 @@ fn write_failure_and_recovery_are_reported() {
     assert_exit(&machine.bruit(&["state", "set", "shared/third", "1"]), 7);
     assert_exit(&machine.bruit(&["state", "rm", "shared/answer"]), 5);
     // `bruit health` exits 1 when the agent is unhealthy.
-    let deadline = Deadline::new();
-    let health = loop {
-        let out = machine.bruit(&["health", "-o", "json"]);
-        if out.status.code() == Some(1) {
-            break serde_json::from_slice::<Value>(&out.stdout).expect("JSON");
-        }
-        deadline.pause("the agent stays healthy");
-    };
+    let out = poll("the agent is unhealthy", || machine.bruit(&["health", "-o", "json"]), |out| out.status.code() == Some(1));
+    let health: Value = serde_json::from_slice(&out.stdout).expect("JSON");
     assert!(health["disk"].as_str().is_some_and(|why| why.contains("File too large")), "{health}");
     assert_eq!((&health["checks"]["stored"], &health["ready"]), (&false.into(), &true.into()));
     assert!(text(&machine.bruit(&["health"]).stdout).contains("cannot be written: File too large"));
@@ -52,8 +46,7 @@ fn write_failure_and_recovery_are_reported() {
     assert!(set_file_size_limit(&agent, "unlimited"));
     wait::until("writes succeed again", || machine.bruit(&["health"]).status.success() && put() == Some(0));
     assert!(get(&machine, "/metrics").1.contains("\nbruit_storage_failing 0\n"));
-    agent.signal("-TERM");
-    let log = agent.wait().1;
+    let log = agent.stop("-TERM").1;
     let position = |what: &str| log.find(what).unwrap_or_else(|| panic!("{what}: {log}"));
     assert!(position("the data directory cannot be written") < position("can be written again"), "{log}");
 }
@@ -63,13 +56,9 @@ fn data_directory_of_later_version_is_rejected_and_left_unchanged() {
     let machine = Machine::new();
     let dir = machine.path("data");
     fs::create_dir(&dir).expect("a directory");
-    fs::write(machine.path("data/table"), b"bruit 2\nrows").expect("a file");
+    machine.write("data/table", b"bruit 2\nrows");
     let out = machine.bruit(&["agent", "--node", "a", "--bind", "127.0.0.1:0", "--data-dir", &dir]);
-    assert_exit(&out, 78);
-    let stderr = text(&out.stderr);
-    for part in ["later version than this one (0.", "table has format 2", "reads format 1", "another directory"] {
-        assert!(stderr.contains(part), "{part}: {stderr}");
-    }
+    assert_stderr(&out, 78, &["later version than this one (0.", "table has format 2", "reads format 1", "another directory"]);
     let entries: Vec<_> =
         fs::read_dir(&dir).expect("the path exists").map(|entry| entry.expect("an entry").file_name()).collect();
     assert_eq!(entries, ["table"]);

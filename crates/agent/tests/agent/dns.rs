@@ -2,10 +2,10 @@
 #![cfg(target_os = "linux")]
 
 use crate::debian::{have, run, skipped};
-use crate::http::get;
-use crate::machine::{Agent, Machine, assert_exit, text};
+use crate::machine::{Agent, Machine, assert_exit, assert_stderr};
+use crate::metrics::metric;
 use crate::share;
-use crate::wait::{Deadline, TIMEOUT, until};
+use crate::wait::{TIMEOUT, poll, until};
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream, UdpSocket};
@@ -43,27 +43,14 @@ fn dig(port: u16, arguments: &str) -> String {
 /// Waits until dig prints exactly these records, in any order.
 #[track_caller]
 fn wait_for_records(port: u16, arguments: &str, expected: &[&str]) {
-    let deadline = Deadline::new();
-    loop {
-        let output = dig(port, &format!("+short {arguments}"));
-        if output.lines().collect::<BTreeSet<_>>() == expected.iter().copied().collect() {
-            return;
-        }
-        deadline.pause(format_args!("{arguments}: {output}"));
-    }
+    let matches = |output: &String| output.lines().collect::<BTreeSet<_>>() == expected.iter().copied().collect();
+    poll(arguments, || dig(port, &format!("+short {arguments}")), matches);
 }
 
 /// Waits until dig's output has all these parts.
 #[track_caller]
 fn wait_for_output(port: u16, arguments: &str, parts: &[&str]) {
-    let deadline = Deadline::new();
-    loop {
-        let output = dig(port, arguments);
-        if parts.iter().all(|part| output.contains(part)) {
-            return;
-        }
-        deadline.pause(format_args!("{arguments}: {output}"));
-    }
+    poll(arguments, || dig(port, arguments), |output| parts.iter().all(|part| output.contains(part)));
 }
 
 #[test]
@@ -111,8 +98,7 @@ fn domain_and_ttl_are_reloaded() {
         return skipped("dig", &why);
     }
     let machine = Machine::new();
-    let file = machine.path("bruit.toml");
-    std::fs::write(&file, "").expect("a file");
+    let file = machine.write("bruit.toml", "");
     let (_a, _, port) = start(&machine, &["-c", &file]);
     wait_for_records(port, "a.node.bruit", &["127.0.0.1"]);
     std::fs::write(&file, "[dns]\ndomain = \"Consul.\"\nttl = \"1m\"\n").expect("a file");
@@ -194,11 +180,6 @@ fn read_response(stream: &mut TcpStream) -> u8 {
     response[1]
 }
 
-fn metric(machine: &Machine, name: &str) -> u64 {
-    let page = get(machine, "/metrics").1;
-    page.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok()).unwrap_or_else(|| panic!("{name}: {page}"))
-}
-
 #[test]
 fn tcp_is_pipelined_and_idle_connections_are_closed() {
     let machine = Machine::new();
@@ -228,8 +209,7 @@ fn malformed_packets_are_counted_and_not_logged() {
     let mut stream = connect(port);
     stream.write_all(&framed_query(9)).expect("the query is sent");
     assert_eq!(read_response(&mut stream), 9);
-    agent.signal("-TERM");
-    let (status, log) = agent.wait();
+    let (status, log) = agent.stop("-TERM");
     assert!(status.success() && !log.contains("hickory"), "{log}");
 }
 
@@ -242,7 +222,6 @@ fn agent_does_not_start_if_it_cannot_serve_dns() {
         [(&[][..], 1, "cannot serve DNS at"), (&["--membership", "partial"], 78, "DNS requires full membership")]
     {
         let out = machine.bruit(&[&["agent", "--bind", &share::address(), "--dns", &at], extra_args].concat());
-        assert_exit(&out, code);
-        assert!(text(&out.stderr).contains(message), "{}", text(&out.stderr));
+        assert_stderr(&out, code, &[message]);
     }
 }

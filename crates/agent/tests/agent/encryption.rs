@@ -1,11 +1,11 @@
 //! Encryption: admission by key, diagnostics for mismatches, and key rotation without downtime.
 
-use crate::machine::{Machine, assert_exit, count_alive, text};
+use crate::machine::{Machine, assert_exit, assert_stderr, count_alive, text};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
 /// Returns the first key of a key file as hex digits.
-fn first_key(path: &str) -> String {
+pub(crate) fn first_key(path: &str) -> String {
     let file = fs::read_to_string(path).expect("a key file");
     file.lines().find(|line| !line.starts_with('#')).expect("a key").to_owned()
 }
@@ -15,10 +15,6 @@ fn first_key(path: &str) -> String {
 fn distinct_key(machine: &Machine, path: &str) -> String {
     let wire_bits = |path: &str| bruit::read_keys(path).expect("a key file").ids().next().expect("a key").0 & 0x1F;
     (0..).map(|i| machine.key(&format!("other-{i}.key"))).find(|other| wire_bits(other) != wire_bits(path)).expect("a key")
-}
-
-fn wait_for_members(machine: &Machine, name: &str, n: usize) {
-    machine.until(&["members", "--agent", name], |all| count_alive(all) == n);
 }
 
 #[test]
@@ -32,8 +28,7 @@ fn join_requires_key_and_key_is_never_printed() {
 
     let (a, at) = machine.start("a", &["--key-file", &key, "--log", "trace"]);
     let (_b, _) = machine.start("b", &["--key-file", &key, "--join", &at]);
-    wait_for_members(&machine, "a", 2);
-    wait_for_members(&machine, "b", 2);
+    machine.wait_for_members(&["a", "b"], 2);
     let (_other_key, _) = machine.start("stranger", &["--key-file", &other]);
     let (_plaintext, _) = machine.start("open", &[]);
     for outsider in ["stranger", "open"] {
@@ -41,7 +36,7 @@ fn join_requires_key_and_key_is_never_printed() {
         assert_ne!(joined.status.code(), Some(0), "{outsider} was able to join");
         assert_eq!(count_alive(&machine.json(&["members", "--agent", outsider])), 1);
     }
-    wait_for_members(&machine, "a", 2);
+    machine.wait_for_members(&["a"], 2);
 
     let used = machine.json(&["keys", "ls", "--agent", "a"]);
     assert_eq!(used["encrypt"], "require");
@@ -51,8 +46,7 @@ fn join_requires_key_and_key_is_never_printed() {
     for args in [&["info", "--agent", "a"][..], &["keys", "ls", "--agent", "a"], &["config", "show", "--key-file", &key]] {
         assert!(!text(&machine.bruit(args).stdout).contains(&secret), "{args:?}");
     }
-    a.signal("-TERM");
-    assert!(!a.wait().1.contains(&secret));
+    assert!(!a.stop("-TERM").1.contains(&secret));
 }
 
 #[test]
@@ -65,9 +59,7 @@ fn key_or_label_mismatch_is_reported_on_both_sides() {
     let (other_key, _) = machine.start("stranger", &["--key-file", &other]);
     let (stage, _) = machine.start("stage", &["--label", "stage"]);
     for (outsider, to, cause) in [("stranger", &at, "key"), ("open", &at, "key"), ("stage", &plaintext_at, "label")] {
-        let joined = machine.bruit(&["join", to, "--agent", outsider]);
-        assert_exit(&joined, 1);
-        assert!(text(&joined.stderr).contains(cause) && text(&joined.stderr).contains(to.as_str()), "{joined:?}");
+        assert_stderr(&machine.bruit(&["join", to, "--agent", outsider]), 1, &[cause, to.as_str()]);
     }
     let closed = machine.bruit(&["join", "127.0.0.1:1", "--agent", "stranger"]);
     assert_exit(&closed, 1);
@@ -78,8 +70,7 @@ fn key_or_label_mismatch_is_reported_on_both_sides() {
         (other_key, &["the keys or cluster labels differ", &at]),
         (stage, &["cluster label", &plaintext_at]),
     ] {
-        agent.signal("-TERM");
-        let log = agent.wait().1;
+        let log = agent.stop("-TERM").1;
         assert!(causes.iter().all(|cause| log.contains(cause)), "{causes:?}: {log}");
     }
 }
@@ -92,8 +83,7 @@ fn rolling_reload_enables_encryption_and_rotates_keys() {
     fs::write(&config, "label = \"blue\"\n").expect("a file");
     let (_a, at) = machine.start("a", &["-c", &config]);
     let (_b, _) = machine.start("b", &["-c", &config, "--join", &at]);
-    wait_for_members(&machine, "a", 2);
-    wait_for_members(&machine, "b", 2);
+    machine.wait_for_members(&["a", "b"], 2);
     let steps = [
         ("permissive", vec![&old]),
         ("require", vec![&old]),

@@ -1,14 +1,13 @@
 //! `bruit event`: addressing, waiting for delivery, dissemination protocols and delivery status.
 
 use crate::http::{connect, get};
-use crate::machine::{Machine, assert_exit, count_alive, start_three, start_three_with, text};
+use crate::machine::{Machine, assert_exit, assert_stderr, start_three, start_three_on, text};
 use std::io::{BufRead, BufReader, Write};
 
 /// `bruit event leader n1 --wait all` returns once every member has received the event.
 #[test]
 fn wait_ends_when_all_members_have_the_event() {
-    let machine = Machine::new();
-    let _agents = start_three(&machine);
+    let (machine, _agents) = start_three(&[]);
     let out = machine.bruit(&["event", "leader", "n1", "--wait", "all", "--agent", "a"]);
     assert_exit(&out, 0);
     let line = text(&out.stdout);
@@ -19,8 +18,7 @@ fn wait_ends_when_all_members_have_the_event() {
 
 #[test]
 fn wait_counts_only_addressed_members() {
-    let machine = Machine::new();
-    let _agents = start_three(&machine);
+    let (machine, _agents) = start_three(&[]);
     for group in [["--tag", "role=web"], ["--node", "[b]"], ["--node", "b*"], ["--node", "?"]] {
         let args = ["event", "deploy", "--wait", "all", "--agent", "a", "-o", "json"];
         let out = machine.bruit(&[&args[..], &group].concat());
@@ -42,9 +40,8 @@ fn wait_counts_only_addressed_members() {
 #[test]
 fn event_uses_configured_dissemination_protocol() {
     for protocol in ["rumor", "mail", "tree"] {
-        let machine = Machine::new();
-        let _agents = start_three_with(&machine, &["--events-spread", protocol]);
-        machine.until(&["members", "--agent", "c"], |all| count_alive(all) == 3);
+        let (machine, _agents) = start_three(&["--events-spread", protocol]);
+        machine.wait_for_members(&["c"], 3);
         assert_exit(&machine.bruit(&["event", "deploy", "v2", "--wait", "all", "--agent", "a"]), 0);
         let events = machine.until(&["event", "ls", "--agent", "c"], |all| all[0]["state"] == "removed");
         assert!(events[0]["name"] == "deploy" && events[0]["sends_left"].is_null(), "{protocol}: {events}");
@@ -64,7 +61,7 @@ fn max_payload_allows_larger_events() {
     let machine = Machine::new();
     let (_a, address) = machine.start("a", &["--events-max-payload", "900"]);
     let _b = machine.start("b", &["--join", &address]);
-    machine.until(&["members", "--agent", "a"], |all| count_alive(all) == 2);
+    machine.wait_for_members(&["a"], 2);
     let send = |agent: &str, size: usize| machine.bruit(&["event", "big", &"x".repeat(size), "--wait", "all", "--agent", agent]);
     assert_exit(&send("a", 900), 0);
     assert_exit(&send("b", 512), 0);
@@ -84,7 +81,7 @@ fn max_rate_enlarges_the_window() {
     let machine = Machine::new();
     let (_a, address) = machine.start("a", &["--events-max-rate", "20000"]);
     let _b = machine.start("b", &["--events-max-rate", "20000", "--join", &address, "--data-dir", &machine.path("b")]);
-    machine.until(&["members", "--agent", "a"], |all| count_alive(all) == 2);
+    machine.wait_for_members(&["a"], 2);
     let body = r#"{"name": "x"}"#;
     let request = format!(
         "POST /v1/events HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\ncontent-length: 13\r\n\r\n{body}"
@@ -105,8 +102,8 @@ fn multicast_sends_an_event_once() {
     let machine = Machine::new();
     let [_, _, a, b] = std::process::id().to_be_bytes();
     let group = format!("239.99.{a}.{b}");
-    let _agents = start_three_with(&machine, &["--multicast", &group]);
-    machine.until(&["members", "--agent", "c"], |all| count_alive(all) == 3);
+    let _agents = start_three_on(&machine, &["--multicast", &group]);
+    machine.wait_for_members(&["c"], 3);
     assert_exit(&machine.bruit(&["event", "deploy", "v2", "--agent", "a"]), 0);
     for agent in ["b", "c"] {
         let events = machine.until(&["event", "ls", "--agent", agent], |all| all[0]["state"] == "removed");
@@ -125,17 +122,14 @@ fn multicast_sends_an_event_once() {
 fn invalid_multicast_group_is_rejected() {
     for (group, why) in [("10.0.0.1", "10.0.0.1 is not a multicast address"), ("lan", "`lan` is not an IP address")] {
         let out = Machine::new().bruit(&["config", "validate", "--multicast", group]);
-        assert_exit(&out, 78);
-        let stderr = text(&out.stderr);
-        assert!([why, "--multicast", "224.0.0.0 to 239.255.255.255"].iter().all(|part| stderr.contains(part)), "{stderr}");
+        assert_stderr(&out, 78, &[why, "--multicast", "224.0.0.0 to 239.255.255.255"]);
     }
 }
 
 #[test]
 fn wait_reports_paused_member_as_missing() {
-    let machine = Machine::new();
     // In this profile the paused agent stays a member for longer than the command waits.
-    let [_a, _b, c] = start_three_with(&machine, &["--profile", "wan"]);
+    let (machine, [_a, _b, c]) = start_three(&["--profile", "wan"]);
     c.signal("-STOP");
     let out = machine.bruit(&["event", "leader", "n1", "--wait", "all", "--timeout", "4s", "--agent", "a"]);
     c.signal("-CONT");
@@ -146,9 +140,8 @@ fn wait_reports_paused_member_as_missing() {
 
 #[test]
 fn event_ls_shows_state_and_dissemination_tree() {
-    let machine = Machine::new();
-    let _agents = start_three(&machine);
-    machine.until(&["members", "--agent", "c"], |all| count_alive(all) == 3);
+    let (machine, _agents) = start_three(&[]);
+    machine.wait_for_members(&["c"], 3);
     assert_exit(&machine.bruit(&["event", "ls", "--tree", "--agent", "a"]), 6);
     assert_exit(&machine.bruit(&["event", "deploy", "v2", "--wait", "all", "--agent", "a"]), 0);
     let removed = |all: &serde_json::Value| all[0]["state"] == "removed";

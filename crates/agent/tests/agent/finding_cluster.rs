@@ -3,9 +3,9 @@
 mod remedies;
 
 use crate::http::get;
-use crate::machine::{Agent, Machine, assert_exit, text};
+use crate::machine::{Agent, Machine, assert_exit, assert_stderr, text};
 use crate::share;
-use crate::wait::Deadline;
+use crate::wait::{Deadline, poll};
 use serde_json::Value;
 use std::process::Output;
 
@@ -23,7 +23,7 @@ impl Cluster {
     /// Prepares the agents without starting them. `settings` are added to those of each.
     fn new(settings: &str) -> Cluster {
         let machine = Machine::new();
-        std::fs::write(machine.path("bruit.toml"), format!("{settings}\n{SETTINGS}")).expect("a file");
+        machine.write("bruit.toml", format!("{settings}\n{SETTINGS}"));
         Cluster { machine, addresses: NAMES.map(|_| share::address()) }
     }
 
@@ -68,20 +68,9 @@ impl Cluster {
     /// Waits until a health check fails with a message that contains `cause`, and returns the whole report.
     #[track_caller]
     fn until_problem(&self, name: &str, check: &str, cause: &str) -> Value {
-        let deadline = Deadline::new();
-        loop {
-            let health = self.machine.health(&["--agent", name]);
-            if health["problems"][check].as_str().is_some_and(|problem| problem.contains(cause)) {
-                return health;
-            }
-            deadline.pause(format_args!("{check} does not fail with {cause:?}: {health}"));
-        }
+        let has_problem = |health: &Value| health["problems"][check].as_str().is_some_and(|problem| problem.contains(cause));
+        poll(format_args!("{check} fails with {cause:?}"), || self.machine.health(&["--agent", name]), has_problem)
     }
-}
-
-fn leave(agent: Agent) {
-    agent.signal("-TERM");
-    agent.wait();
 }
 
 #[test]
@@ -150,7 +139,7 @@ fn an_agent_that_has_not_reached_its_seed_gives_no_false_answer() {
 fn agents_that_knew_each_other_resume_without_their_seed() {
     let cluster = Cluster::new("");
     for agent in cluster.form("a").into_iter().rev() {
-        leave(agent);
+        agent.stop("-TERM");
     }
     let _agents = ["c", "b"].map(|name| cluster.start(name, &["a"]));
     for name in ["b", "c"] {
@@ -177,7 +166,7 @@ fn bootstrap_expect_delays_a_new_cluster_but_no_restart_or_join() {
         cluster.succeed(name, "wait --ready --members 3 --timeout 2m");
     }
     for agent in [c, b, a] {
-        leave(agent);
+        agent.stop("-TERM");
     }
     let _a = cluster.start("a", &["a"]);
     cluster.succeed("a", "wait --timeout 2m");
@@ -189,6 +178,5 @@ fn bootstrap_expect_delays_a_new_cluster_but_no_restart_or_join() {
 #[test]
 fn bootstrap_expect_is_refused_with_partial_membership() {
     let out = Machine::new().bruit(&["config", "validate", "--membership", "partial", "--bootstrap-expect", "3"]);
-    assert_exit(&out, 78);
-    assert!(text(&out.stderr).contains("`bootstrap_expect` requires full membership"), "{out:?}");
+    assert_stderr(&out, 78, &["`bootstrap_expect` requires full membership"]);
 }

@@ -1,12 +1,13 @@
 //! Forwarding of HTTP requests to the ring owner of their key.
 
-use crate::machine::{Agent, Machine, assert_exit, text};
+use crate::http::read_response;
+use crate::machine::{Agent, Machine, assert_stderr, text};
 use crate::share::address;
 use crate::wait::{self, SetOnDrop, TIMEOUT};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{TcpListener, TcpStream};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::thread;
@@ -15,18 +16,19 @@ use std::time::{Duration, Instant};
 /// The keys of all requests that have reached an upstream server.
 static RECEIVED_KEYS: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 
-/// Starts a mock upstream server that responds with its name, the request line and the length of the body.
-fn start_upstream(name: &'static str) -> SocketAddr {
+/// Starts a server that handles each connection on its own thread, and returns its address.
+pub(crate) fn start_server(serve: impl Fn(TcpStream) -> io::Result<()> + Copy + Send + 'static) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let at = listener.local_addr().expect("an address");
+    let at = listener.local_addr().expect("an address").to_string();
     thread::spawn(move || {
         for stream in listener.incoming().flatten() {
-            thread::spawn(move || serve(name, stream));
+            thread::spawn(move || serve(stream));
         }
     });
     at
 }
 
+/// Acts as an upstream server that responds with its name, the request line and the length of the body.
 fn serve(name: &str, mut stream: TcpStream) -> io::Result<()> {
     let mut reader = BufReader::new(stream.try_clone()?);
     let (mut first, mut length, mut line) = (String::new(), 0, String::new());
@@ -66,10 +68,7 @@ fn request_on(mut stream: TcpStream, method: &str, key: Option<&str>, body: &[u8
     let length = body.len();
     write!(stream, "{method} /rooms?x=1 HTTP/1.1\r\nHost: x\r\n{key}Connection: close\r\nContent-Length: {length}\r\n\r\n")?;
     stream.write_all(body)?;
-    let mut response = String::new();
-    stream.read_to_string(&mut response)?;
-    let (head, body) = response.split_once("\r\n\r\n").ok_or(ErrorKind::UnexpectedEof)?;
-    Ok((head.split(' ').nth(1).and_then(|s| s.parse().ok()).ok_or(ErrorKind::InvalidData)?, body.to_owned()))
+    read_response(stream)
 }
 
 struct Sidecar {
@@ -81,7 +80,7 @@ struct Sidecar {
 
 impl Sidecar {
     fn start(machine: &Machine, name: &'static str, join: &[String]) -> Sidecar {
-        Sidecar::at(machine, name, join, address(), start_upstream(name).to_string())
+        Sidecar::at(machine, name, join, address(), start_server(move |stream| serve(name, stream)))
     }
 
     fn at(machine: &Machine, name: &'static str, join: &[String], forward: String, upstream: String) -> Sidecar {
@@ -90,15 +89,11 @@ impl Sidecar {
         let (agent, _) = machine.start(name, &args.collect::<Vec<_>>());
         Sidecar { name, agent, forward, upstream }
     }
-
-    fn bound(&self, machine: &Machine) -> String {
-        machine.json(&["info", "--agent", self.name])["bound"].as_str().expect("an address").to_owned()
-    }
 }
 
 fn start_three_sidecars(machine: &Machine) -> Vec<Sidecar> {
     let first = Sidecar::start(machine, "a", &[]);
-    let at = [first.bound(machine)];
+    let at = [machine.address_of(first.name)];
     let all = vec![first, Sidecar::start(machine, "b", &at), Sidecar::start(machine, "c", &at)];
     all_ready(machine, &["a", "b", "c"]);
     all
@@ -146,9 +141,7 @@ fn unreachable_upstream_is_reported() {
     all_ready(&machine, &["a"]);
     let (status, problem) = request(&sidecar.forward, "GET", Some("x"), b"").expect("a response");
     assert!(status == 502 && problem.contains(&format!("a at {}", sidecar.upstream)), "{status} {problem}");
-    let out = machine.bruit(&["agent", "--node", "b", "--forward", "127.0.0.1:0"]);
-    assert_exit(&out, 78);
-    assert!(text(&out.stderr).contains("upstream"), "{}", text(&out.stderr));
+    assert_stderr(&machine.bruit(&["agent", "--node", "b", "--forward", "127.0.0.1:0"]), 78, &["upstream"]);
 }
 
 #[test]
@@ -200,10 +193,9 @@ fn no_request_is_lost_while_agents_are_restarted() {
         let clients: Vec<_> = (0..CLIENTS).map(|i| scope.spawn(move || client(i))).collect();
         let stop = SetOnDrop(&done);
         for i in 0..all.len() {
-            let others = [all[(i + 1) % 3].bound(&machine)];
+            let others = [machine.address_of(all[(i + 1) % 3].name)];
             let Sidecar { name, agent, forward, upstream } = all.remove(i);
-            agent.signal("-TERM");
-            assert!(agent.wait().0.success());
+            agent.terminate();
             all.insert(i, Sidecar::at(&machine, name, &others, forward, upstream));
             all_ready(&machine, &["a", "b", "c"]);
         }

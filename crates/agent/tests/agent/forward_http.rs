@@ -1,14 +1,13 @@
 //! The forwarder as an HTTP intermediary.
 
 use crate::debian::{have, skipped};
-use crate::forward::all_ready;
+use crate::forward::{all_ready, start_server};
 use crate::machine::{Agent, Machine, assert_exit, text};
 use crate::share::address;
 use crate::wait::{self, TIMEOUT};
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::process::Command;
-use std::thread;
 use std::time::Duration;
 
 /// Reads up to and including `end`, or to the end of the stream.
@@ -22,9 +21,7 @@ fn read_until(stream: &mut TcpStream, end: &str) -> String {
 
 /// Starts a server that returns each request as its body, with a trailer and a false length. After an upgrade it echoes.
 fn echo() -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let at = listener.local_addr().unwrap().to_string();
-    let serve = |mut stream: TcpStream| {
+    start_server(|mut stream| {
         let mut request = read_until(&mut stream, "\r\n\r\n");
         if request.contains("upgrade: websocket") {
             write!(stream, "HTTP/1.1 101 Switching Protocols\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n")?;
@@ -35,9 +32,7 @@ fn echo() -> String {
         }
         let head = "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 3\r\nTransfer-Encoding: chunked\r\nTrailer: sum";
         write!(stream, "{head}\r\n\r\n{:x}\r\n{request}\r\n0\r\nsum: out\r\n\r\n", request.len())
-    };
-    thread::spawn(move || listener.incoming().flatten().for_each(|stream| drop(thread::spawn(move || serve(stream)))));
-    at
+    })
 }
 
 /// Starts an agent for each upstream; returns them and the address of the first forwarder.
@@ -103,8 +98,7 @@ fn messages_keep_their_meaning_on_the_way_to_any_owner() {
 #[test]
 fn a_tunnel_holds_its_connection_slot_until_it_closes() {
     let machine = Machine::new();
-    let config = machine.path("limit.toml");
-    std::fs::write(&config, "forward_connections = 1\n").unwrap();
+    let config = machine.write("limit.toml", "forward_connections = 1\n");
     let (_agents, at) = cluster(&machine, &[&echo()], &["-c", &config]);
     let mut socket = send(&at, UPGRADE);
     assert!(read_until(&mut socket, "\r\n\r\n").starts_with("HTTP/1.1 101"));
@@ -138,8 +132,7 @@ fn nginx_stores_uploads_that_other_owners_could_not_take() {
 #[test]
 fn an_upload_times_out_only_when_it_stops_making_progress() {
     let machine = Machine::new();
-    let config = machine.path("timeout.toml");
-    std::fs::write(&config, "forward_timeout = \"4s\"\n").unwrap();
+    let config = machine.write("timeout.toml", "forward_timeout = \"4s\"\n");
     let (_agents, at) = cluster(&machine, &[&echo()], &["-c", &config]);
     let head = "POST / HTTP/1.1\r\nHost: x\r\nRing-Key: k\r\nTransfer-Encoding: chunked\r\n\r\n";
     let (mut stalled, mut steady) = (send(&at, head), send(&at, head));

@@ -14,6 +14,11 @@ pub(crate) fn http(machine: &Machine, agent: &str, request: &str) -> (u16, Strin
 pub(crate) fn try_http(machine: &Machine, agent: &str, request: &str) -> io::Result<(u16, String)> {
     let mut stream = open(machine, agent)?;
     stream.write_all(request.as_bytes())?;
+    read_response(stream)
+}
+
+/// Reads until the server closes the connection, and returns the status and the body of the response.
+pub(crate) fn read_response(mut stream: impl Read) -> io::Result<(u16, String)> {
     let mut response = String::new();
     stream.read_to_string(&mut response)?;
     let (head, body) = response.split_once("\r\n\r\n").ok_or(ErrorKind::UnexpectedEof)?;
@@ -32,11 +37,19 @@ fn open(machine: &Machine, agent: &str) -> io::Result<UnixStream> {
 }
 
 pub(crate) fn get(machine: &Machine, path: &str) -> (u16, String) {
-    http(machine, "a", &format!("GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"))
+    get_from(machine, "a", path)
+}
+
+pub(crate) fn get_from(machine: &Machine, agent: &str, path: &str) -> (u16, String) {
+    http(machine, agent, &format!("GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"))
 }
 
 pub(crate) fn post(machine: &Machine, method: &str, path: &str, body: &str) -> (u16, String) {
+    http(machine, "a", &request(method, path, "", body))
+}
+
+/// Formats a request. Each line of `headers` ends in CR LF.
+pub(crate) fn request(method: &str, path: &str, headers: &str, body: &str) -> String {
     let length = body.len();
-    let request = format!("{method} {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Length: {length}\r\n\r\n{body}");
-    http(machine, "a", &request)
+    format!("{method} {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n{headers}Content-Length: {length}\r\n\r\n{body}")
 }

@@ -1,7 +1,7 @@
 //! Tests of the StatefulSet in `contrib/kubernetes`. Pods are simulated by processes, and the cluster's DNS by a mock.
 #![cfg(target_os = "linux")]
 
-use crate::machine::{Agent, Machine, assert_exit, count_alive, skipped, text};
+use crate::machine::{Agent, Machine, assert_exit, skipped, text};
 use crate::metrics_listener::request;
 use crate::name_server::{NameServer, SERVICE};
 use crate::wait::Deadline;
@@ -179,7 +179,7 @@ fn pods_form_a_cluster_without_outside_dns() {
     set.until_waiting(0, 1);
     set.start(&[1, 2]);
     set.until_ready(&ALL);
-    set.machine.until(&["members", "--agent", "bruit-0"], |all| count_alive(all) == 3);
+    set.machine.wait_for_members(&["bruit-0"], 3);
     assert_eq!(set.dns.outside_queries(), [""; 0]);
 }
 
@@ -234,7 +234,7 @@ fn the_set_scales_down_to_one_pod_and_up_again() {
 fn the_last_survivor_stays_ready() {
     let Some(mut set) = StatefulSet::with_data(83) else { return };
     set.stop(&[0, 1], "-KILL");
-    set.machine.until(&["members", "--agent", "bruit-2"], |all| count_alive(all) == 1);
+    set.machine.wait_for_members(&["bruit-2"], 1);
     set.assert_ready_with(&[2], "blue");
     set.start(&[0]);
     set.assert_ready_with(&[0, 2], "blue");

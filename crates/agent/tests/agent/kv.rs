@@ -1,33 +1,19 @@
 //! The key-value store: replication, commands and HTTP routes.
 
-use crate::http::http;
-use crate::machine::{Agent, Machine, assert_exit, start_three, start_three_with, text};
-use crate::wait::Deadline;
+use crate::http::{http, request};
+use crate::machine::{Machine, assert_exit, assert_stderr, run_with_input, start_one, start_three, text};
+use crate::wait::poll;
 use serde_json::{Value, json};
-use std::io::{BufRead, BufReader, Write};
 use std::process::{Command, Output, Stdio};
-
-/// Runs `kv get` until its output satisfies `predicate`.
-#[track_caller]
-fn until(machine: &Machine, agent: &str, key: &str, predicate: impl Fn(&Output) -> bool) -> Output {
-    let deadline = Deadline::new();
-    loop {
-        let out = machine.bruit(&["kv", "get", key, "--agent", agent]);
-        if predicate(&out) {
-            return out;
-        }
-        deadline.pause(format_args!("{}{}", text(&out.stdout), text(&out.stderr)));
-    }
-}
 
 #[track_caller]
 pub(crate) fn wait_for_value(machine: &Machine, agent: &str, key: &str, value: &[u8]) {
-    until(machine, agent, key, |out| out.status.success() && out.stdout == value);
+    poll(key, || machine.bruit(&["kv", "get", key, "--agent", agent]), |out| out.status.success() && out.stdout == value);
 }
 
 #[track_caller]
 pub(crate) fn wait_for_absence(machine: &Machine, agent: &str, key: &str) {
-    until(machine, agent, key, |out| out.status.code() == Some(6));
+    poll(key, || machine.bruit(&["kv", "get", key, "--agent", agent]), |out| out.status.code() == Some(6));
 }
 
 /// Asserts that the output of `kv put` names the key, a version and where the write is stored.
@@ -37,27 +23,9 @@ fn assert_written(out: &Output, key: &str, location: &str) {
     assert!(line.starts_with(&format!("wrote {key} at version ")) && line.ends_with(&format!(", stored {location}\n")), "{line}");
 }
 
-/// Runs a command with `input` on standard input.
-fn run_with_input(machine: &Machine, args: &[&str], input: &[u8]) -> Output {
-    let mut child = machine
-        .command(args)
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .expect("the command runs");
-    let mut stdin = child.stdin.take().expect("piped");
-    let input = input.to_vec();
-    let writing = std::thread::spawn(move || _ = stdin.write_all(&input));
-    let out = child.wait_with_output().expect("the process exits");
-    writing.join().expect("written");
-    out
-}
-
 #[test]
 fn write_is_replicated_and_survives_its_writer() {
-    let machine = Machine::new();
-    let [a, b, c] = start_three(&machine);
+    let (machine, [a, b, c]) = start_three(&[]);
     let out = machine.bruit(&["kv", "put", "bucket/photos", "n_val=3", "--agent", "a"]);
     assert_exit(&out, 0);
     assert_written(&out, "bucket/photos", "in this node's memory");
@@ -96,8 +64,7 @@ fn restarted_node_does_not_resurrect_deleted_key() {
     assert_written(&out, "k", "on 2 disks");
     drop(b);
     let out = machine.bruit(&["kv", "put", "other", "v", "--ack", "2", "--wait", "300ms", "--agent", "a"]);
-    assert_exit(&out, 5);
-    assert!(text(&out.stderr).contains("1 of 2 nodes"), "{}", text(&out.stderr));
+    assert_stderr(&out, 5, &["1 of 2 nodes"]);
     assert_eq!(
         text(&machine.bruit(&["kv", "del", "k", "--agent", "a"]).stdout),
         "deleted k, tombstone stored on this node's disk\n"
@@ -110,19 +77,16 @@ fn restarted_node_does_not_resurrect_deleted_key() {
 
 #[test]
 fn values_are_arbitrary_bytes_from_argument_file_or_stdin() {
-    let machine = Machine::new();
-    let (_a, _) = machine.start("a", &[]);
+    let (machine, _a) = start_one(&[]);
     let large: Vec<u8> = (0..1 << 20).map(|i: u32| (i.wrapping_mul(i) >> 7) as u8).collect();
-    std::fs::write(machine.path("value"), &large).expect("a file");
+    machine.write("value", &large);
     assert_exit(&machine.bruit(&["kv", "put", "file", &format!("@{}", machine.path("value"))]), 0);
-    assert_exit(&run_with_input(&machine, &["kv", "put", "input", "-"], &large), 0);
+    assert_exit(&run_with_input(&mut machine.command(&["kv", "put", "input", "-"]), &large), 0);
     for key in ["file", "input"] {
         assert!(machine.bruit(&["kv", "get", key]).stdout == large, "{key}");
     }
-    assert_exit(&run_with_input(&machine, &["kv", "put", "more", "-"], &[0; (1 << 20) + 1]), 7);
-    let missing = machine.bruit(&["kv", "put", "at", "@daily"]);
-    assert_exit(&missing, 78);
-    assert!(text(&missing.stderr).contains("cannot read daily") && text(&missing.stderr).contains("standard input"));
+    assert_exit(&run_with_input(&mut machine.command(&["kv", "put", "more", "-"]), &[0; (1 << 20) + 1]), 7);
+    assert_stderr(&machine.bruit(&["kv", "put", "at", "@daily"]), 78, &["cannot read daily", "standard input"]);
     for (key, value) in [("number", "-5"), ("empty", ""), ("a b/%2F?#é", "x=y z\n")] {
         assert_exit(&machine.bruit(&["kv", "put", key, value]), 0);
         assert_eq!(text(&machine.bruit(&["kv", "get", key]).stdout), value);
@@ -142,16 +106,13 @@ fn values_are_arbitrary_bytes_from_argument_file_or_stdin() {
 
 #[test]
 fn conditional_write_and_ttl() {
-    let machine = Machine::new();
-    let (_a, _) = machine.start("a", &[]);
+    let (machine, _a) = start_one(&[]);
     let put = |args: &[&str]| machine.bruit(&[&["kv", "put", "k"], args].concat());
     assert_exit(&put(&["1", "--if", "none"]), 0);
     assert_exit(&put(&["2", "--if", "none"]), 7);
     let version = machine.json(&["kv", "get", "k"])["version"].as_str().expect("a version").to_owned();
     assert_exit(&put(&["2", "--if", &version]), 0);
-    let stale = put(&["3", "--if", &version]);
-    assert_exit(&stale, 7);
-    assert!(text(&stale.stderr).contains("the current version of \"k\" is"), "{}", text(&stale.stderr));
+    assert_stderr(&put(&["3", "--if", &version]), 7, &["the current version of \"k\" is"]);
     assert_exit(&put(&["3", "--if", "yesterday"]), 2);
     assert_exit(&put(&["3", "--ttl", "30"]), 2);
     assert_exit(&put(&["3", "--ttl", "300ms"]), 0);
@@ -160,69 +121,49 @@ fn conditional_write_and_ttl() {
 
 #[test]
 fn import_round_trips_and_stops_at_invalid_line() {
-    let machine = Machine::new();
-    let (_a, _) = machine.start("a", &[]);
+    let (machine, _a) = start_one(&[]);
     let lines: String = (0..2500).map(|i| format!("{{\"key\":\"k{i:04}\",\"value\":\"{i}\"}}\n")).collect();
-    let done = run_with_input(&machine, &["kv", "import", "-"], lines.as_bytes());
+    let done = run_with_input(&mut machine.command(&["kv", "import", "-"]), lines.as_bytes());
     assert_exit(&done, 0);
     assert_eq!(text(&done.stdout), "imported 2500 changes\n");
     assert_eq!(text(&machine.bruit(&["kv", "export"]).stdout), lines);
     assert_eq!(machine.json(&["kv", "status"])["keys"], 2500);
     let bad = "{\"key\":\"x1\",\"value\":\"\"}\n\n{\"key\":\"x1\",\"value\":\"2\"}\nnonsense\n{\"key\":\"x3\",\"value\":\"\"}\n";
-    std::fs::write(machine.path("bad"), bad).expect("a file");
-    let out = machine.bruit(&["kv", "import", &machine.path("bad")]);
-    assert_exit(&out, 78);
-    let output = text(&out.stderr);
-    assert!(output.contains("bad, line 4: ") && output.contains("the 2 changes before it are written"), "{output}");
+    let out = machine.bruit(&["kv", "import", &machine.write("bad", bad)]);
+    assert_stderr(&out, 78, &["bad, line 4: ", "the 2 changes before it are written"]);
     assert_eq!(text(&machine.bruit(&["kv", "get", "x1"]).stdout), "2");
     assert_exit(&machine.bruit(&["kv", "get", "x3"]), 6);
     let refused = "{\"key\":\"y1\",\"value\":\"\"}\n{\"key\":\"\",\"value\":\"\"}\n{\"key\":\"y3\",\"value\":\"\"}\n";
-    let out = run_with_input(&machine, &["kv", "import", "-"], refused.as_bytes());
-    assert_exit(&out, 7);
-    assert!(text(&out.stderr).contains("standard input, line 2: "), "{}", text(&out.stderr));
+    let out = run_with_input(&mut machine.command(&["kv", "import", "-"]), refused.as_bytes());
+    assert_stderr(&out, 7, &["standard input, line 2: "]);
     assert_eq!(machine.json(&["kv", "ls", "y"]).as_array().map(Vec::len), Some(1));
 }
 
 /// A watch prints a line for each put, delete and expiry. It resumes from a valid cursor, and otherwise starts with a snapshot.
 #[test]
 fn watch_prints_each_change() {
-    let machine = Machine::new();
-    let (_a, _) = machine.start("a", &[]);
+    let (machine, _a) = start_one(&[]);
     assert_exit(&machine.bruit(&["kv", "put", "app/old", "1"]), 0);
-    let watch = |args: &[&str]| {
-        let args = [&["kv", "watch", "app/"], args].concat();
-        let mut child = machine.command(&args).stdout(Stdio::piped()).spawn().expect("the command runs");
-        let lines = BufReader::new(child.stdout.take().expect("piped")).lines().map(|line| line.expect("UTF-8 text"));
-        (child, lines)
-    };
-    let (mut first, mut lines) = watch(&["--from", "0-0"]);
+    let watch = |args: &[&str]| machine.follow(&[&["kv", "watch", "app/"], args].concat());
+    let mut lines = watch(&["--from", "0-0"]);
     assert!(lines.next().is_some_and(|line| line.starts_with("gap")));
     assert_eq!(lines.next().as_deref(), Some("put app/old  1"));
     assert!(lines.next().is_some_and(|line| line.starts_with("caught up")));
     assert_exit(&machine.bruit(&["kv", "put", "other", "1"]), 0);
     assert_exit(&machine.bruit(&["kv", "put", "app/new", "2", "--ttl", "3s"]), 0);
     assert_eq!((lines.next().as_deref(), lines.next().as_deref()), (Some("put app/new  2"), Some("gone app/new")));
-    let (mut second, mut json_lines) = watch(&["--from", "0-0", "-o", "jsonl"]);
-    let last: Value = json_lines
-        .by_ref()
-        .map(|line| serde_json::from_str(&line).expect("JSON"))
-        .find(|x: &Value| x["kind"] == "caught")
-        .expect("a `caught` line");
+    let mut json_lines = watch(&["--from", "0-0", "-o", "jsonl"]);
+    let last = json_lines.until_json(|line| line["kind"] == "caught");
     assert_exit(&machine.bruit(&["kv", "del", "app/old"]), 0);
-    let (mut third, mut resumed) = watch(&["--from", last["place"].as_str().expect("a cursor")]);
+    let mut resumed = watch(&["--from", last["place"].as_str().expect("a cursor")]);
     assert_eq!((lines.next().as_deref(), resumed.next().as_deref()), (Some("gone app/old"), Some("gone app/old")));
-    for child in [&mut first, &mut second, &mut third] {
-        let _ = child.kill();
-        let _ = child.wait();
-    }
     assert_exit(&machine.bruit(&["kv", "watch", "--from", "here"]), 2);
 }
 
 /// A command waits for a node that is not synced yet, here until the operator accepts its empty copy.
 #[test]
 fn command_waits_until_node_is_synced() {
-    let machine = Machine::new();
-    let (_a, _) = machine.start("a", &["--join", "127.0.0.1:1"]);
+    let (machine, _a) = start_one(&["--join", "127.0.0.1:1"]);
     assert_eq!(http(&machine, "a", &request("GET", "/v1/kv/k", "", "")).0, 503);
     let health = machine.bruit(&["health"]);
     assert!(text(&health.stdout).contains("the key-value store is discovering"), "{}", text(&health.stdout));
@@ -255,15 +196,9 @@ fn independently_created_databases_are_merged_on_request() {
     machine.until(&["kv", "status", "--agent", "b"], |status| status["apart"] == json!([]));
 }
 
-pub(crate) fn request(method: &str, path: &str, headers: &str, body: &str) -> String {
-    let length = body.len();
-    format!("{method} {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n{headers}Content-Length: {length}\r\n\r\n{body}")
-}
-
 #[test]
 fn http_maps_value_to_body_and_version_to_etag() {
-    let machine = Machine::new();
-    let (_a, _) = machine.start("a", &[]);
+    let (machine, _a) = start_one(&[]);
     let ask = |method: &str, path: &str, headers: &str, body: &str| http(&machine, "a", &request(method, path, headers, body));
     let (status, response) = ask("PUT", "/v1/kv/a/b?ttl=1h", "", "one");
     assert_eq!(status, 200, "{response}");
@@ -305,15 +240,12 @@ fn http_maps_value_to_body_and_version_to_etag() {
 
 #[test]
 fn full_store_rejects_writes() {
-    let machine = Machine::new();
-    let agents: [Agent; 3] = start_three_with(&machine, &["--kv-max", "1 MiB"]);
+    let (machine, agents) = start_three(&["--kv-max", "1 MiB"]);
     let value = "x".repeat(100_000);
     let refused = (0..20)
         .map(|i| machine.bruit(&["kv", "put", &format!("k{i}"), &value, "--agent", "a"]))
         .find(|out| !out.status.success());
-    let refused = refused.expect("a write is rejected");
-    assert_exit(&refused, 7);
-    assert!(text(&refused.stderr).contains("the key-value store is full"), "{}", text(&refused.stderr));
+    assert_stderr(&refused.expect("a write is rejected"), 7, &["the key-value store is full"]);
     assert!(text(&machine.bruit(&["kv", "status", "--agent", "a"]).stdout).contains(" of 1.00 MiB"));
     drop(agents);
 }

@@ -4,10 +4,10 @@
 #![cfg(target_os = "linux")]
 
 use crate::debian::{have, run};
-use crate::http::try_http;
-use crate::kv::{request, wait_for_absence, wait_for_value};
-use crate::machine::{Agent, Machine, assert_exit, skipped, text};
-use crate::partition::Hosts;
+use crate::http::{request, try_http};
+use crate::kv::{wait_for_absence, wait_for_value};
+use crate::machine::{Agent, Machine, assert_exit, assert_stderr, copy_dir, skipped, text};
+use crate::partition::hosts;
 use crate::share::address;
 use crate::wait::{self, Deadline, SetOnDrop};
 use bruit::kv::Version;
@@ -15,7 +15,6 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write as _};
-use std::path::Path;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::thread;
@@ -167,10 +166,7 @@ fn acknowledged_writes_survive_sigkill() {
 
 #[test]
 fn both_sides_of_a_partition_write_and_delete() {
-    let hosts = match Hosts::up(5) {
-        Ok(hosts) => hosts,
-        Err(why) => return skipped("network namespaces", &why),
-    };
+    let Some(hosts) = hosts(5) else { return };
     let machine = Machine::new();
     let start = |host, name: &str, port| {
         let dir = machine.path(&format!("data-{name}"));
@@ -212,14 +208,6 @@ fn node_with_wiped_disk_recovers_all_data() {
     check(&machine, &written);
 }
 
-fn copy(from: &str, to: &str) {
-    fs::create_dir(to).expect("a directory");
-    for entry in fs::read_dir(from).expect("a directory") {
-        let entry = entry.expect("an entry");
-        fs::copy(entry.path(), Path::new(to).join(entry.file_name())).expect("a copy");
-    }
-}
-
 /// Peers supply the changes that the backup lacks. The restored node also accepts writes before it has reached them.
 #[test]
 fn restoring_old_backup_resurrects_nothing() {
@@ -229,7 +217,7 @@ fn restoring_old_backup_resurrects_nothing() {
     check(&machine, &written);
     let (dir, backup) = (cluster.dir(2), machine.path("backup"));
     cluster.kill(2);
-    copy(&dir, &backup);
+    copy_dir(&dir, &backup);
     cluster.start(2);
     written.extend(writes(&machine, &["c"], 1, 100));
     written.extend((0..20).filter_map(|i| write(&machine, "c", &format!("k{i}"), None)));
@@ -296,11 +284,12 @@ fn clocks_a_year_apart_lose_no_write() {
 pub(crate) struct Disk(pub(crate) String);
 
 impl Disk {
-    pub(crate) fn new(path: String) -> Result<Disk, String> {
+    /// Mounts the disk. If that is not allowed, reports the test as skipped and returns `None`.
+    pub(crate) fn mount(machine: &Machine) -> Option<Disk> {
+        let path = machine.path("disk");
         fs::create_dir(&path).expect("a directory");
-        let out = Command::new("mount").args(["-t", "tmpfs", "-o", "size=4m", "tmpfs", &path]).output();
-        let out = out.map_err(|e| format!("mount: {e}"))?;
-        if out.status.success() { Ok(Disk(path)) } else { Err(text(&out.stderr)) }
+        let mounted = run(Command::new("mount").args(["-t", "tmpfs", "-o", "size=4m", "tmpfs", &path]));
+        mounted.inspect_err(|why| skipped("a full disk", why)).ok().map(|_| Disk(path))
     }
 }
 
@@ -313,10 +302,7 @@ impl Drop for Disk {
 #[test]
 fn full_disk_rejects_puts_and_accepts_deletes() {
     let machine = Machine::new();
-    let disk = match Disk::new(machine.path("disk")) {
-        Ok(disk) => disk,
-        Err(why) => return skipped("a full disk", &why),
-    };
+    let Some(disk) = Disk::mount(&machine) else { return };
     let (_a, at) = machine.start("a", &["--data-dir", &format!("{}/data", disk.0)]);
     let (_b, _) = machine.start("b", &["--join", &at]);
     wait_for_replicas(&machine, "b", 1);
@@ -332,9 +318,7 @@ fn full_disk_rejects_puts_and_accepts_deletes() {
     // The first write finds the disk full. It is still replicated, and is persisted once there is space.
     let large = "x".repeat(100_000);
     assert_exit(&machine.bruit(&["kv", "put", "first", &large, "--agent", "a"]), 5);
-    let refused = machine.bruit(&["kv", "put", "second", "1", "--agent", "a"]);
-    assert_exit(&refused, 7);
-    assert!(text(&refused.stderr).contains("writing to disk failed"), "{}", text(&refused.stderr));
+    assert_stderr(&machine.bruit(&["kv", "put", "second", "1", "--agent", "a"]), 7, &["writing to disk failed"]);
     for key in ["old", "first"] {
         let out = machine.bruit(&["kv", "del", key, "--agent", "a"]);
         assert!([Some(0), Some(5)].contains(&out.status.code()), "{}", text(&out.stderr));

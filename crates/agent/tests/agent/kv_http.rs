@@ -1,15 +1,14 @@
 //! The key-value store's HTTP routes: preconditions, parameters, limits and delete by prefix.
 
-use crate::http::{connect, http};
-use crate::kv::request;
-use crate::machine::{Agent, Machine, assert_exit, text};
+use crate::http::{connect, http, request};
+use crate::machine::{Agent, Machine, assert_exit, assert_stderr, start_one, text};
 use serde_json::{Value, json};
 use std::io::{Read, Write};
 
-fn start(machine: &Machine) -> Agent {
-    let (agent, _) = machine.start("a", &[]);
+fn start() -> (Machine, Agent) {
+    let (machine, agent) = start_one(&[]);
     assert_exit(&machine.bruit(&["kv", "ls"]), 0);
-    agent
+    (machine, agent)
 }
 
 /// Sends a request and returns the status and the JSON body, or null if the body is not JSON.
@@ -27,8 +26,7 @@ fn fill(machine: &Machine, prefix: &str, count: usize) {
 
 #[test]
 fn preconditions_follow_rfc_9110() {
-    let machine = Machine::new();
-    let _a = start(&machine);
+    let (machine, _a) = start();
     // `@` is the current version. The statuses are those of a read and of a write.
     for (headers, read, write) in [
         ("If-Match: *", 200, 200),
@@ -82,8 +80,7 @@ fn preconditions_follow_rfc_9110() {
 
 #[test]
 fn preconditions_are_atomic_with_the_write() {
-    let machine = Machine::new();
-    let _a = start(&machine);
+    let (machine, _a) = start();
     let successes = |header: &str| {
         let writer = || (0..25).filter(|_| send(&machine, "PUT", "/v1/kv/k", header, "").0 == 200).count();
         std::thread::scope(|scope| [(); 8].map(|()| scope.spawn(writer)).map(|w| w.join().expect("no panic")))
@@ -98,8 +95,7 @@ fn preconditions_are_atomic_with_the_write() {
 
 #[test]
 fn every_parameter_is_honoured_or_refused() {
-    let machine = Machine::new();
-    let _a = start(&machine);
+    let (machine, _a) = start();
     let (batch, acked) = (r#"{"changes":[{"key":"k","value":""}]}"#, r#"{"changes":[{"key":"k","value":""}],"ack":2}"#);
     for (method, path, headers, body, expected) in [
         ("POST", "/v1/kv?ack=2&wait=10ms", "", batch, 504),
@@ -127,13 +123,8 @@ fn every_parameter_is_honoured_or_refused() {
 #[cfg(target_os = "linux")]
 #[test]
 fn oversized_json_is_refused_in_bounded_memory() {
-    let machine = Machine::new();
-    let a = start(&machine);
-    let peak_mib = || {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", a.child.id())).expect("procfs");
-        let kib = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.trim().strip_suffix(" kB")?.parse::<u64>().ok());
-        kib.expect("a peak") / 1024
-    };
+    let (machine, a) = start();
+    let peak_mib = || a.memory_kib("VmHWM") / 1024;
     let before = peak_mib();
     // Error messages escape this character as six.
     let (long, legal) = ("\u{7f}".repeat(8_000_000), "\u{7f}".repeat(1_000_000));
@@ -161,8 +152,7 @@ fn oversized_json_is_refused_in_bounded_memory() {
 
 #[test]
 fn keys_are_deleted_by_prefix_over_http() {
-    let machine = Machine::new();
-    let _a = start(&machine);
+    let (machine, _a) = start();
     fill(&machine, "a/", 3500);
     fill(&machine, "b/", 2);
     let delete = |query: &str| send(&machine, "DELETE", &format!("/v1/kv{query}"), "", "");
@@ -178,17 +168,14 @@ fn keys_are_deleted_by_prefix_over_http() {
 
 #[test]
 fn keys_are_deleted_by_prefix_on_the_command_line() {
-    let machine = Machine::new();
-    let _a = start(&machine);
+    let (machine, _a) = start();
     fill(&machine, "a &/", 3500);
     fill(&machine, "b/", 1);
     let delete = |args: &[&str]| machine.bruit(&[&["kv", "del"], args].concat());
     for args in [&[][..], &["--prefix", ""], &["--prefix", "a", "b/0000"], &["--prefix", "a", "--if", "none"], &["--all", "x"]] {
         assert_exit(&delete(args), 2);
     }
-    let unconfirmed = delete(&["--prefix", "a &/", "--ack", "2", "--wait", "10ms"]);
-    assert_exit(&unconfirmed, 5);
-    assert!(text(&unconfirmed.stderr).contains("after deleting 1000 keys"), "{}", text(&unconfirmed.stderr));
+    assert_stderr(&delete(&["--prefix", "a &/", "--ack", "2", "--wait", "10ms"]), 5, &["after deleting 1000 keys"]);
     assert_eq!(machine.json(&["kv", "del", "--prefix", "a &/"]), json!({ "deleted": 2500 }));
     assert_eq!(text(&delete(&["--prefix", "a &/"]).stdout), "deleted 0 keys\n");
     assert_eq!(text(&delete(&["--all"]).stdout), "deleted 1 key\n");
@@ -205,8 +192,7 @@ fn a_stream_is_refused_until_the_node_is_synced() {
 
 #[test]
 fn delimiter_groups_keys_across_pages() {
-    let machine = Machine::new();
-    let _a = start(&machine);
+    let (machine, _a) = start();
     fill(&machine, "b/many/", 2000);
     let keys = ["/x", "a", "b", "b/", "b//c", "b/d", "b/\u{10FFFF}\u{10FFFF}", "b0", "c::d"];
     let changes = keys.map(|key| json!({ "key": key, "value": "aé" }));

@@ -1,21 +1,14 @@
 //! `bruit kv import`. The files in `exports/` are the output of real Consul and etcd servers.
 
-use crate::machine::{Agent, Machine, assert_exit, skipped, text};
+use crate::machine::{Machine, assert_exit, assert_stderr, skipped, start_one, text};
 use serde_json::{Value, json};
 use std::process::{Command, Output, Stdio};
 
 const CONSUL: &str = include_str!("exports/consul.json");
 const ETCD: &str = include_str!("exports/etcd.json");
 
-fn start() -> (Machine, Agent) {
-    let machine = Machine::new();
-    let (agent, _) = machine.start("a", &[]);
-    (machine, agent)
-}
-
 fn import(machine: &Machine, file: impl AsRef<[u8]>, args: &[&str]) -> Output {
-    std::fs::write(machine.path("file"), file).expect("a file");
-    machine.bruit(&[&["kv", "import", &machine.path("file")], args].concat())
+    machine.bruit(&[&["kv", "import", &machine.write("file", file)], args].concat())
 }
 
 /// Exports all keys, and deletes them.
@@ -55,7 +48,7 @@ pub(crate) fn encodings(text: &str) -> Vec<Vec<u8>> {
 
 #[test]
 fn every_format_is_read_in_every_layout_and_encoding() {
-    let (machine, _a) = start();
+    let (machine, _a) = start_one(&[]);
     let lines = |entries: &Value| entries.as_array().expect("entries").iter().map(|entry| entry.to_string() + "\n").collect();
     let [consul, etcd] = [CONSUL, ETCD].map(|export| serde_json::from_str::<Value>(export).expect("JSON"));
     let layouts: [String; 8] = [
@@ -78,16 +71,14 @@ fn every_format_is_read_in_every_layout_and_encoding() {
 
 #[test]
 fn lossy_imports_print_warnings() {
-    let (machine, _a) = start();
+    let (machine, _a) = start_one(&[]);
     for (file, warning) in [
         (CONSUL, "flags were dropped: 1"),
         (ETCD, "now never expire: 1"),
         (include_str!("exports/etcd-keys-only.json"), "--keys-only"),
         (include_str!("exports/etcd-limit.json"), "only 2 of 7 keys"),
     ] {
-        let out = import(&machine, file, &[]);
-        assert_exit(&out, 0);
-        assert!(text(&out.stderr).contains(warning), "{}", text(&out.stderr));
+        assert_stderr(&import(&machine, file, &[]), 0, &[warning]);
     }
     let out = import(&machine, ETCD, &["--lease-ttl", "1h"]);
     assert_eq!((text(&out.stdout).as_str(), text(&out.stderr).as_str()), ("imported 7 changes\n", ""));
@@ -97,7 +88,7 @@ fn lossy_imports_print_warnings() {
 
 #[test]
 fn empty_exports_import_nothing() {
-    let (machine, _a) = start();
+    let (machine, _a) = start_one(&[]);
     for file in ["", "\u{feff}\r\n", include_str!("exports/consul-empty.json"), include_str!("exports/etcd-empty.json")] {
         let out = import(&machine, file, &[]);
         assert_eq!((text(&out.stdout).as_str(), text(&out.stderr).as_str()), ("imported 0 changes\n", ""), "{file}");
@@ -106,7 +97,7 @@ fn empty_exports_import_nothing() {
 
 #[test]
 fn invalid_input_is_reported_and_never_imported_as_base64() {
-    let (machine, _a) = start();
+    let (machine, _a) = start_one(&[]);
     let huge = format!("{{\"key\":\"k\",\"value\":\"{}\"}}", "x".repeat(8 << 20));
     for (file, message) in [
         (&include_bytes!("exports/etcd-binary-key.json")[..], r#"line 1, entry 1: the etcd key "bin/\xff\x01""#),
@@ -123,9 +114,7 @@ fn invalid_input_is_reported_and_never_imported_as_base64() {
         (b"/app/host\ndb1\n", "-w json"),
         (huge.as_bytes(), "longer than"),
     ] {
-        let out = import(&machine, file, &[]);
-        assert_exit(&out, 78);
-        assert!(text(&out.stderr).contains(message), "{message}: {}", text(&out.stderr));
+        assert_stderr(&import(&machine, file, &[]), 78, &[message]);
     }
     assert_eq!(take_all(&machine), [Value::Null; 0]);
     for export in [CONSUL, ETCD] {
@@ -135,7 +124,7 @@ fn invalid_input_is_reported_and_never_imported_as_base64() {
 
 #[test]
 fn an_import_with_deletes_can_be_repeated() {
-    let (machine, _a) = start();
+    let (machine, _a) = start_one(&[]);
     assert_exit(&machine.bruit(&["kv", "put", "old", "1"]), 0);
     let (delete, put) = (r#"{"key":"old","delete":true}"#, r#"{"key":"new","value":"1"}"#);
     for file in [format!("{delete}\n{put}\n"), format!("{delete}\n{put}\n"), delete.into()] {
@@ -148,9 +137,7 @@ fn an_import_with_deletes_can_be_repeated() {
 fn an_import_waits_for_acknowledgements() {
     let machine = Machine::new();
     let (_a, at) = machine.start("a", &[]);
-    let out = import(&machine, CONSUL, &["--ack", "2", "--wait", "10ms"]);
-    assert_exit(&out, 5);
-    assert!(text(&out.stderr).contains("the next 7 are applied but unconfirmed"), "{}", text(&out.stderr));
+    assert_stderr(&import(&machine, CONSUL, &["--ack", "2", "--wait", "10ms"]), 5, &["the next 7 are applied but unconfirmed"]);
     let _b = machine.start("b", &["--join", &at]);
     assert_exit(&machine.bruit(&["kv", "ls", "--agent", "b"]), 0);
     assert_exit(&import(&machine, ETCD.replace("ZGIx", "ZGIy"), &["--ack", "2", "--wait", "30s", "--agent", "a"]), 0);
@@ -159,17 +146,15 @@ fn an_import_waits_for_acknowledgements() {
 
 #[test]
 fn a_refused_entry_of_a_large_export_stops_it_exactly_there() {
-    let (machine, _a) = start();
+    let (machine, _a) = start_one(&[]);
     let entry = |i| json!({ "key": if i == 1700 { String::new() } else { format!("k{i}") }, "flags": 0, "value": "" });
-    let out = import(&machine, (1..=2500).map(entry).collect::<Value>().to_string(), &[]);
-    assert_exit(&out, 7);
-    assert!(text(&out.stderr).contains("line 1, entry 1700: "), "{}", text(&out.stderr));
+    assert_stderr(&import(&machine, (1..=2500).map(entry).collect::<Value>().to_string(), &[]), 7, &["line 1, entry 1700: "]);
     assert_eq!(machine.json(&["kv", "status"])["keys"], 1699);
 }
 
 #[test]
 fn progress_is_shown_on_a_terminal() {
-    let (machine, _a) = start();
+    let (machine, _a) = start_one(&[]);
     assert_exit(&import(&machine, CONSUL, &[]), 0);
     let command = format!("{} kv import {}", env!("CARGO_BIN_EXE_bruit"), machine.path("file"));
     let mut script = Command::new("script");

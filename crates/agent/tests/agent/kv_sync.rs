@@ -1,13 +1,9 @@
 //! Sync state and handover of the key-value store, as operators see them: status, probes, exit codes and logs.
 
-use crate::http::http;
-use crate::kv::{request, wait_for_value};
-use crate::machine::{Agent, Machine, assert_exit, text};
+use crate::http::get_from;
+use crate::kv::wait_for_value;
+use crate::machine::{Agent, Machine, assert_exit, assert_stderr, start_one, text};
 use serde_json::{Value, json};
-
-fn get(machine: &Machine, agent: &str, path: &str) -> (u16, String) {
-    http(machine, agent, &request("GET", path, "", ""))
-}
 
 #[track_caller]
 fn until_status(machine: &Machine, agent: &str, check: impl Fn(&Value) -> bool) -> Value {
@@ -16,14 +12,13 @@ fn until_status(machine: &Machine, agent: &str, check: impl Fn(&Value) -> bool) 
 
 #[track_caller]
 fn until_ready(machine: &Machine, agent: &str) {
-    until_status(machine, agent, |_| get(machine, agent, "/readyz").0 == 200);
+    until_status(machine, agent, |_| get_from(machine, agent, "/readyz").0 == 200);
 }
 
 fn import(machine: &Machine, agent: &str, keys: usize, bytes: usize) {
     let lines: Vec<String> =
         (0..keys).map(|i| json!({ "key": format!("k/{i}"), "value": "x".repeat(bytes) }).to_string()).collect();
-    std::fs::write(machine.path("import"), lines.join("\n")).expect("a file");
-    assert_exit(&machine.bruit(&["kv", "import", &machine.path("import"), "--agent", agent]), 0);
+    assert_exit(&machine.bruit(&["kv", "import", &machine.write("import", lines.join("\n")), "--agent", agent]), 0);
 }
 
 #[test]
@@ -36,10 +31,11 @@ fn a_new_node_with_an_unreachable_seed_serves_nothing_until_it_has_the_data() {
     let (_b, _) = machine.start("b", &["--join", &at]);
     // The command waits ten seconds, five times as long as a node searches before it creates a database.
     assert_exit(&machine.bruit(&["kv", "put", "db/host", "localhost", "--if", "none", "--agent", "b"]), 8);
-    assert_eq!(["/v1/kv/db/host", "/v1/kv", "/v1/kv?delimiter=/", "/readyz"].map(|path| get(&machine, "b", path).0), [503; 4]);
+    let paths = ["/v1/kv/db/host", "/v1/kv", "/v1/kv?delimiter=/", "/readyz"];
+    assert_eq!(paths.map(|path| get_from(&machine, "b", path).0), [503; 4]);
     let health = text(&machine.bruit(&["health", "--agent", "b"]).stdout);
     assert!(health.contains("discovering: a seed") && health.contains("bruit kv merge --yes"), "{health}");
-    assert!(get(&machine, "b", "/metrics").1.contains("bruit_kv_sync_state{state=\"discovering\"} 1"));
+    assert!(get_from(&machine, "b", "/metrics").1.contains("bruit_kv_sync_state{state=\"discovering\"} 1"));
     let _a = machine.start_at("a", &at, &["--data-dir", &dir]);
     wait_for_value(&machine, "b", "db/host", b"production");
 }
@@ -67,7 +63,7 @@ fn writes_that_an_automatic_merge_discards_are_saved_and_reported() {
         let file = report.split_once("saved in ").and_then(|(_, rest)| rest.split(';').next()).expect("a path");
         assert_eq!(file.starts_with(&dir) && file.ends_with("/kv-lost.jsonl"), has_data_dir, "{file}");
         assert_eq!(std::fs::read_to_string(file).expect("the file"), "{\"key\":\"config\",\"value\":\"default\"}\n");
-        assert_eq!(get(&machine, "b", "/readyz").0, 200);
+        assert_eq!(get_from(&machine, "b", "/readyz").0, 200);
 
         assert_exit(&machine.bruit(&["kv", "import", file, "--agent", "b"]), 0);
         wait_for_value(&machine, "a", "config", b"default");
@@ -114,20 +110,19 @@ fn a_node_that_is_too_small_for_the_data_reports_it() {
     let (_b, _) = machine.start("b", &["--join", &at, "--kv-max", "1MiB"]);
     let status = until_status(&machine, "b", |status| status["state"] == "degraded");
     assert!(status["reason"].as_str().is_some_and(|reason| reason.contains("raise kv.max")), "{status}");
-    assert_eq!(["/v1/kv", "/readyz"].map(|path| get(&machine, "b", path).0), [503; 2]);
+    assert_eq!(["/v1/kv", "/readyz"].map(|path| get_from(&machine, "b", path).0), [503; 2]);
     assert_exit(&machine.bruit(&["health", "--agent", "b"]), 1);
     assert_exit(&machine.bruit(&["kv", "merge", "--yes", "--agent", "b"]), 7);
 }
 
 #[test]
 fn a_store_that_is_nearly_full_fails_health_but_stays_ready() {
-    let machine = Machine::new();
-    let (_a, _) = machine.start("a", &["--kv-max", "1MiB"]);
+    let (machine, _a) = start_one(&["--kv-max", "1MiB"]);
     import(&machine, "a", 120, 8000);
     let health = machine.bruit(&["health"]);
     assert_exit(&health, 1);
     assert!(text(&health.stdout).contains("uses 93 % of its limit"), "{}", text(&health.stdout));
-    assert_eq!(get(&machine, "a", "/readyz").0, 200);
+    assert_eq!(get_from(&machine, "a", "/readyz").0, 200);
 }
 
 #[test]
@@ -140,12 +135,9 @@ fn a_leave_that_cannot_hand_its_writes_over_fails() {
     drop(b);
     c.signal("-STOP");
     assert_exit(&machine.bruit(&["kv", "put", "only/a", "1", "--agent", "a"]), 0);
-    let refused = machine.bruit(&["leave", "--agent", "a"]);
-    assert_exit(&refused, 5);
-    assert!(text(&refused.stderr).contains("--force"), "{}", text(&refused.stderr));
+    assert_stderr(&machine.bruit(&["leave", "--agent", "a"]), 5, &["--force"]);
     assert_exit(&machine.bruit(&["kv", "put", "only/a", "2", "--agent", "a"]), 0);
-    a.signal("-TERM");
-    let (status, log) = a.wait();
+    let (status, log) = a.stop("-TERM");
     assert!(status.code() == Some(1) && log.contains("writes that only this agent had are lost"), "{status}: {log}");
 
     c.signal("-CONT");

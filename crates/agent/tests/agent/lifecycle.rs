@@ -1,17 +1,14 @@
 //! The lifecycle of an agent: start, join, crash, leave and the control socket.
 
-use crate::http::http;
-use crate::machine::{Machine, assert_exit, count_alive, start_three, text};
+use crate::http::get_from;
+use crate::machine::{Machine, assert_exit, assert_stderr, count_alive, start_one, start_three, text};
 use crate::wait;
 use serde_json::Value;
-use std::io::{BufRead, BufReader};
 use std::os::unix::fs::PermissionsExt;
-use std::process::Stdio;
 
 #[test]
 fn agents_join_crash_rejoin_and_leave() {
-    let machine = Machine::new();
-    let [_a, b, c] = start_three(&machine);
+    let (machine, [_a, b, c]) = start_three(&[]);
     let table = text(&machine.bruit(&["members", "--agent", "a"]).stdout);
     assert!(table.starts_with("NAME") && table.lines().count() == 4, "{table}");
     assert!(table.lines().any(|l| l.starts_with("b ") && l.contains("alive") && l.ends_with("role=web")), "{table}");
@@ -21,7 +18,7 @@ fn agents_join_crash_rejoin_and_leave() {
     drop(c);
     machine.wait_for_status("a", "c", "dead");
     machine.wait_for_status("b", "c", "dead");
-    let at = machine.json(&["info", "--agent", "a"])["bound"].as_str().expect("an address").to_owned();
+    let at = machine.address_of("a");
     let (c, _) = machine.start("c", &["--join", &at]);
     machine.wait_for_status("a", "c", "alive");
     machine.wait_for_status("b", "c", "alive");
@@ -31,9 +28,7 @@ fn agents_join_crash_rejoin_and_leave() {
     assert_eq!(status.code(), Some(0), "{log}");
     machine.wait_for_status("a", "b", "left");
 
-    c.signal("-TERM");
-    let (status, log) = c.wait();
-    assert_eq!(status.code(), Some(0), "{log}");
+    c.terminate();
     machine.wait_for_status("a", "c", "left");
     assert_exit(&machine.bruit(&["force-leave", "c", "--prune", "--agent", "a"]), 0);
     assert_exit(&machine.bruit(&["members", "c", "--agent", "a"]), 6);
@@ -43,44 +38,25 @@ fn agents_join_crash_rejoin_and_leave() {
 /// A typo such as web-1 for web-11 must not remove a live member. A member that has just been killed is removed immediately.
 #[test]
 fn force_leave_rejects_responsive_member() {
-    let machine = Machine::new();
-    let [_a, b, _c] = start_three(&machine);
+    let (machine, [_a, b, _c]) = start_three(&[]);
     for args in [&["force-leave", "b", "--agent", "a"][..], &["force-leave", "b", "--prune", "--agent", "a"]] {
-        let refused = machine.bruit(args);
-        assert_exit(&refused, 7);
-        assert!(
-            text(&refused.stderr).contains("b is alive") && text(&refused.stderr).contains("--force"),
-            "{}",
-            text(&refused.stderr)
-        );
+        assert_stderr(&machine.bruit(args), 7, &["b is alive", "--force"]);
     }
     machine.wait_for_status("a", "b", "alive");
     assert_exit(&machine.bruit(&["force-leave", "b", "--force", "--agent", "a"]), 0);
     machine.wait_for_status("a", "b", "alive");
-    b.signal("-KILL");
-    let _ = b.wait();
+    b.stop("-KILL");
     assert_exit(&machine.bruit(&["force-leave", "b", "--agent", "a"]), 0);
     machine.wait_for_status("c", "b", "left");
 }
 
 #[test]
 fn an_event_and_tags_reach_a_monitor() {
-    let machine = Machine::new();
-    let _agents = start_three(&machine);
-    let args = ["monitor", "-o", "jsonl", "--agent", "c"];
-    let mut monitor = machine.command(&args).stdout(Stdio::piped()).spawn().expect("the command runs");
-    let mut lines = BufReader::new(monitor.stdout.take().expect("piped")).lines();
+    let (machine, _agents) = start_three(&[]);
+    let mut monitor = machine.follow(&["monitor", "-o", "jsonl", "--agent", "c"]);
     // The agent's stream count shows when the monitor has subscribed.
-    let is_subscribed = |page: &str| page.contains("bruit_control_streams 1\n");
-    let metrics = || http(&machine, "c", "GET /metrics HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").1;
-    wait::until("the monitor subscribes", || is_subscribed(&metrics()));
-    let mut next = |kind: &str| loop {
-        let line = lines.next().expect("the stream stays open").expect("UTF-8 text");
-        let event: Value = serde_json::from_str(&line).expect("JSON");
-        if event["kind"] == kind {
-            return event;
-        }
-    };
+    wait::until("the monitor subscribes", || get_from(&machine, "c", "/metrics").1.contains("bruit_control_streams 1\n"));
+    let mut next = |kind: &str| monitor.until_json(|event| event["kind"] == kind);
 
     assert_exit(&machine.bruit(&["event", "deploy", "v2", "--agent", "a"]), 0);
     let event = next("event");
@@ -89,8 +65,6 @@ fn an_event_and_tags_reach_a_monitor() {
     let tags = machine.json(&["tags", "--set", "zone=eu", "--delete", "role", "--agent", "b"]);
     assert_eq!(tags, serde_json::json!({ "zone": "eu" }));
     assert_eq!(next("changed")["member"]["tags"]["zone"], "eu");
-    monitor.kill().expect("the process is killed");
-    monitor.wait().expect("the process exits");
 }
 
 #[test]
@@ -117,37 +91,28 @@ fn two_agents_need_no_configuration() {
 fn missing_agent_exits_3() {
     let machine = Machine::new();
     for args in [&["members"][..], &["info", "--agent", "x"], &["event", "x", "--agent", "/nowhere/x.sock"], &["monitor"]] {
-        let out = machine.bruit(args);
-        assert_exit(&out, 3);
-        assert!(text(&out.stderr).contains("agent"), "{}", text(&out.stderr));
+        assert_stderr(&machine.bruit(args), 3, &["agent"]);
     }
 }
 
 #[test]
 fn control_socket_is_restricted_exclusive_and_removed_on_exit() {
-    let machine = Machine::new();
-    let (a, _) = machine.start("a", &[]);
+    let (machine, a) = start_one(&[]);
     let socket = machine.0.join("bruit/a.sock");
     let mode = std::fs::metadata(&socket).expect("the path exists").permissions().mode();
     assert_eq!(mode & 0o777, 0o660);
-    let second = machine.bruit(&["agent", "--node", "a", "--bind", "127.0.0.1:0"]);
-    assert_exit(&second, 1);
-    assert!(text(&second.stderr).contains("is already running"), "{}", text(&second.stderr));
+    assert_stderr(&machine.bruit(&["agent", "--node", "a", "--bind", "127.0.0.1:0"]), 1, &["is already running"]);
     drop(a);
     assert!(socket.exists(), "kill -9 leaves it behind");
     let (a, _) = machine.start("a", &[]);
-    a.signal("-INT");
-    assert_eq!(a.wait().0.code(), Some(0));
+    assert_eq!(a.stop("-INT").0.code(), Some(0));
     assert!(!socket.exists());
 }
 
 #[test]
 fn log_format_json() {
-    let machine = Machine::new();
-    let (a, _) = machine.start("a", &["--log-format", "json"]);
-    a.signal("-TERM");
-    let (status, log) = a.wait();
-    assert_eq!(status.code(), Some(0));
+    let (_machine, a) = start_one(&["--log-format", "json"]);
+    let log = a.terminate();
     for line in log.lines() {
         let line: Value = serde_json::from_str(line).unwrap_or_else(|e| panic!("{e}: {line}"));
         assert!(line["level"].is_string() && line["message"].is_string(), "{line}");

@@ -2,11 +2,12 @@
 
 pub(crate) use crate::debian::skipped;
 use crate::share;
-use crate::wait::Deadline;
+use crate::wait::{Deadline, poll};
 use serde_json::Value;
-use std::io::{BufRead, BufReader, Read};
-use std::path::PathBuf;
-use std::process::{Child, Command, ExitStatus, Output, Stdio};
+use std::fs;
+use std::io::{BufRead, BufReader, Lines, Read, Write};
+use std::path::{Path, PathBuf};
+use std::process::{Child, ChildStdout, Command, ExitStatus, Output, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread::JoinHandle;
 
@@ -26,7 +27,7 @@ impl Machine {
         static NEXT: AtomicU32 = AtomicU32::new(0);
         let folder = format!("bruit-{}-{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed));
         let folder = std::env::temp_dir().join(folder);
-        std::fs::create_dir_all(&folder).expect("a directory");
+        fs::create_dir_all(&folder).expect("a directory");
         Machine(folder)
     }
 
@@ -38,6 +39,16 @@ impl Machine {
 
     pub(crate) fn bruit(&self, args: &[&str]) -> Output {
         self.command(args).output().expect("the command runs")
+    }
+
+    /// Runs a command line whose arguments are separated by spaces.
+    pub(crate) fn run(&self, line: &str) -> Output {
+        self.bruit(&line.split(' ').collect::<Vec<_>>())
+    }
+
+    /// Starts a command that keeps printing.
+    pub(crate) fn follow(&self, args: &[&str]) -> Follower {
+        Follower::spawn(&mut self.command(args))
     }
 
     /// Runs a command with `-o json`, asserts that it succeeds, and returns its parsed output.
@@ -65,6 +76,16 @@ impl Machine {
         self.0.join(name).to_str().expect("UTF-8").to_owned()
     }
 
+    /// Writes a file in the runtime directory and returns its path.
+    pub(crate) fn write(&self, name: &str, contents: impl AsRef<[u8]>) -> String {
+        fs::write(self.path(name), contents).expect(name);
+        self.path(name)
+    }
+
+    pub(crate) fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.path(name)).expect(name)
+    }
+
     /// Starts an agent and waits until it is running.
     pub(crate) fn agent(&self, args: &[&str]) -> Agent {
         Agent::spawn(&mut self.command(&[&["agent"], args].concat()))
@@ -78,20 +99,25 @@ impl Machine {
     pub(crate) fn start_at(&self, name: &str, bind: &str, extra_args: &[&str]) -> (Agent, String) {
         let profile: &[&str] = if extra_args.contains(&"--profile") { &[] } else { &["--profile", "local"] };
         let agent = self.agent(&[&["--node", name, "--bind", bind], profile, extra_args].concat());
-        let at = self.json(&["info", "--agent", name])["bound"].as_str().expect("an address").to_owned();
-        (agent, at)
+        (agent, self.address_of(name))
+    }
+
+    /// Returns the address to which an agent is bound.
+    pub(crate) fn address_of(&self, name: &str) -> String {
+        self.json(&["info", "--agent", name])["bound"].as_str().expect("an address").to_owned()
     }
 
     /// Runs a command until its JSON output satisfies `predicate`, and returns that output.
     #[track_caller]
     pub(crate) fn until(&self, args: &[&str], predicate: impl Fn(&Value) -> bool) -> Value {
-        let deadline = Deadline::new();
-        loop {
-            let output = self.json(args);
-            if predicate(&output) {
-                return output;
-            }
-            deadline.pause(format_args!("{args:?}: {output}"));
+        poll(format_args!("{args:?}"), || self.json(args), predicate)
+    }
+
+    /// Waits until each of these agents sees `count` alive members.
+    #[track_caller]
+    pub(crate) fn wait_for_members(&self, names: &[&str], count: usize) {
+        for name in names {
+            self.until(&["members", "--agent", name], |all| count_alive(all) == count);
         }
     }
 
@@ -105,7 +131,7 @@ impl Machine {
 
 impl Drop for Machine {
     fn drop(&mut self) {
-        let _ = std::fs::remove_dir_all(&self.0);
+        let _ = fs::remove_dir_all(&self.0);
     }
 }
 
@@ -140,6 +166,26 @@ impl Agent {
         assert!(sent.success());
     }
 
+    /// Sends a signal, then [waits](Agent::wait).
+    pub(crate) fn stop(self, signal: &str) -> (ExitStatus, String) {
+        self.signal(signal);
+        self.wait()
+    }
+
+    /// Sends SIGTERM, asserts a clean exit, and returns the log.
+    #[track_caller]
+    pub(crate) fn terminate(self) -> String {
+        let (status, log) = self.stop("-TERM");
+        assert_eq!(status.code(), Some(0), "{log}");
+        log
+    }
+
+    /// Returns a field of `/proc/PID/status`, such as `VmRSS`.
+    pub(crate) fn memory_kib(&self, field: &str) -> u64 {
+        let status = fs::read_to_string(format!("/proc/{}/status", self.child.id())).expect("procfs");
+        status.lines().find_map(|line| line.strip_prefix(field)?.split_whitespace().nth(1)?.parse().ok()).expect(field)
+    }
+
     /// Waits for the process to exit and returns its status and its log.
     pub(crate) fn wait(mut self) -> (ExitStatus, String) {
         let status = self.child.wait().expect("the process exits");
@@ -155,6 +201,71 @@ impl Drop for Agent {
     }
 }
 
+/// A running command, and an iterator over the lines of its standard output. It is killed on drop.
+pub(crate) struct Follower {
+    _process: Agent,
+    lines: Lines<BufReader<ChildStdout>>,
+}
+
+impl Follower {
+    pub(crate) fn spawn(command: &mut Command) -> Follower {
+        let mut child = command.stdout(Stdio::piped()).spawn().expect("the command runs");
+        let lines = BufReader::new(child.stdout.take().expect("piped")).lines();
+        Follower { _process: Agent::of(child), lines }
+    }
+
+    /// Reads up to and including the line `expected`.
+    #[track_caller]
+    pub(crate) fn wait_for_line(&mut self, expected: &str) {
+        let deadline = Deadline::new();
+        while let line = self.next().expect("the command is running")
+            && line != expected
+        {
+            deadline.check(line);
+        }
+    }
+
+    /// Reads lines of JSON until one satisfies `predicate`, and returns it.
+    #[track_caller]
+    pub(crate) fn until_json(&mut self, predicate: impl Fn(&Value) -> bool) -> Value {
+        let deadline = Deadline::new();
+        let values = self.map(|line| serde_json::from_str::<Value>(&line).expect(&line));
+        values.inspect(|value| deadline.check(value)).find(predicate).expect("the command is running")
+    }
+}
+
+impl Iterator for Follower {
+    type Item = String;
+
+    fn next(&mut self) -> Option<String> {
+        Some(self.lines.next()?.expect("UTF-8 text"))
+    }
+}
+
+/// Runs a command with `input` on standard input. The command need not read all of it.
+pub(crate) fn run_with_input(command: &mut Command, input: &[u8]) -> Output {
+    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("a process");
+    let mut stdin = child.stdin.take().expect("piped");
+    std::thread::scope(|scope| {
+        scope.spawn(move || _ = stdin.write_all(input));
+        child.wait_with_output().expect("the process exits")
+    })
+}
+
+/// Copies the files of a directory into a new one.
+pub(crate) fn copy_dir(from: &str, to: &str) {
+    fs::create_dir(to).expect("a directory");
+    for entry in fs::read_dir(from).expect("a directory") {
+        let entry = entry.expect("an entry");
+        fs::copy(entry.path(), Path::new(to).join(entry.file_name())).expect("a copy");
+    }
+}
+
+/// Parses each line of standard output.
+pub(crate) fn json_lines(out: &Output) -> Vec<Value> {
+    text(&out.stdout).lines().map(|line| serde_json::from_str(line).expect(line)).collect()
+}
+
 pub(crate) fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
@@ -162,6 +273,14 @@ pub(crate) fn text(bytes: &[u8]) -> String {
 #[track_caller]
 pub(crate) fn assert_exit(out: &Output, code: i32) {
     assert_eq!(out.status.code(), Some(code), "{}{}", text(&out.stdout), text(&out.stderr));
+}
+
+/// Asserts the exit code, and that standard error contains all `parts`.
+#[track_caller]
+pub(crate) fn assert_stderr(out: &Output, code: i32, parts: &[&str]) {
+    assert_exit(out, code);
+    let error = text(&out.stderr);
+    assert!(parts.iter().all(|part| error.contains(part)), "{parts:?}: {error}");
 }
 
 /// Returns the values of a node in `state ls`, without the keys by which it advertises its protocols.
@@ -175,18 +294,25 @@ pub(crate) fn count_alive(all: &Value) -> usize {
     all.as_array().map_or(0, |all| all.iter().filter(|m| m["status"] == "alive").count())
 }
 
-/// Starts the agents `a`, `b` and `c` and waits until each sees all three alive. `b` has the tag `role=web`.
-pub(crate) fn start_three(machine: &Machine) -> [Agent; 3] {
-    start_three_with(machine, &[])
+/// Creates a machine and starts the agent `a` on it.
+pub(crate) fn start_one(extra_args: &[&str]) -> (Machine, Agent) {
+    let machine = Machine::new();
+    let (agent, _) = machine.start("a", extra_args);
+    (machine, agent)
 }
 
-/// Like [`start_three`], with additional arguments for each agent.
-pub(crate) fn start_three_with(machine: &Machine, extra_args: &[&str]) -> [Agent; 3] {
+/// Creates a machine and calls [`start_three_on`].
+pub(crate) fn start_three(extra_args: &[&str]) -> (Machine, [Agent; 3]) {
+    let machine = Machine::new();
+    let agents = start_three_on(&machine, extra_args);
+    (machine, agents)
+}
+
+/// Starts the agents `a`, `b` and `c` and waits until each sees all three alive. `b` has the tag `role=web`.
+pub(crate) fn start_three_on(machine: &Machine, extra_args: &[&str]) -> [Agent; 3] {
     let (a, at) = machine.start("a", extra_args);
     let (b, _) = machine.start("b", &[&["--join", &at, "--tag", "role=web"], extra_args].concat());
     let (c, _) = machine.start("c", &[&["--join", &at], extra_args].concat());
-    for name in ["a", "b", "c"] {
-        machine.until(&["members", "--agent", name], |all| count_alive(all) == 3);
-    }
+    machine.wait_for_members(&["a", "b", "c"], 3);
     [a, b, c]
 }

@@ -2,14 +2,26 @@
 
 use crate::debian::have;
 use crate::http::get;
-use crate::machine::{Machine, skipped, start_three};
-use std::io::Write;
-use std::process::{Command, Stdio};
+use crate::machine::{Machine, run_with_input, skipped, start_three};
+use crate::wait::poll;
+use std::process::Command;
+
+/// Returns the value of a metric of the agent `a`. `name` includes the labels.
+pub(crate) fn metric(machine: &Machine, name: &str) -> u64 {
+    let page = get(machine, "/metrics").1;
+    page.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok()).unwrap_or_else(|| panic!("{name}: {page}"))
+}
+
+/// Waits until the metrics of the agent `a` have all these lines, and returns them.
+#[track_caller]
+pub(crate) fn wait_for_metrics(machine: &Machine, lines: &[&str]) -> String {
+    let has_lines = |page: &String| lines.iter().all(|line| page.contains(&format!("\n{line}\n")));
+    poll(format_args!("{lines:?}"), || get(machine, "/metrics").1, has_lines)
+}
 
 #[test]
 fn metrics_are_prometheus_text() {
-    let machine = Machine::new();
-    let _agents = start_three(&machine);
+    let (machine, _agents) = start_three(&[]);
     let (_, page) = get(&machine, "/metrics");
     for line in ["bruit_members{state=\"alive\"} 3", "bruit_state_nodes{state=\"alive\"} 3", "bruit_state_rebuilding 0"] {
         assert!(page.contains(&format!("\n{line}\n")), "{line}: {page}");
@@ -32,19 +44,9 @@ fn promtool_reports_no_problems() {
     if let Err(why) = have(&[("prometheus", "promtool")]) {
         return skipped("promtool", &why);
     }
-    let machine = Machine::new();
-    let _agents = start_three(&machine);
+    let (machine, _agents) = start_three(&[]);
     let (_, page) = get(&machine, "/metrics");
-    let mut check = Command::new("promtool");
-    let mut check = check
-        .args(["check", "metrics"])
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .expect("the command runs");
-    check.stdin.take().expect("piped").write_all(page.as_bytes()).expect("read");
-    let out = check.wait_with_output().expect("the process exits");
+    let out = run_with_input(Command::new("promtool").args(["check", "metrics"]), page.as_bytes());
     let output = format!("{}{}", String::from_utf8_lossy(&out.stdout), String::from_utf8_lossy(&out.stderr));
     assert!(out.status.success() && output.trim().is_empty(), "{output}\n{page}");
 }

@@ -1,7 +1,7 @@
 //! `--metrics`, the listener for metrics and probes.
 
 use crate::http::connect;
-use crate::machine::{Agent, Machine, assert_exit, text};
+use crate::machine::{Agent, Machine, assert_exit, assert_stderr};
 use crate::share;
 use crate::wait::{TIMEOUT, until};
 use std::io::{Read, Write};
@@ -57,12 +57,9 @@ fn many_scrapers_do_not_displace_a_client_of_the_control_socket() {
 fn an_unusable_address_is_reported() {
     let (machine, address) = (Machine::new(), share::address());
     let shared = machine.bruit(&["config", "validate", "--http", &address, "--metrics", &address]);
-    assert_exit(&shared, 78);
-    assert!(text(&shared.stderr).contains("metrics and http both listen"), "{}", text(&shared.stderr));
+    assert_stderr(&shared, 78, &["metrics and http both listen"]);
     assert_exit(&machine.bruit(&["config", "validate", "--metrics", "localhost"]), 78);
 
     let _agent = machine.start("a", &["--metrics", &address]);
-    let taken = machine.bruit(&["agent", "--node", "b", "--bind", "127.0.0.1:0", "--metrics", &address]);
-    assert_exit(&taken, 1);
-    assert!(text(&taken.stderr).contains(&address), "{}", text(&taken.stderr));
+    assert_stderr(&machine.bruit(&["agent", "--node", "b", "--bind", "127.0.0.1:0", "--metrics", &address]), 1, &[&address]);
 }

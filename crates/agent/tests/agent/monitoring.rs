@@ -5,7 +5,7 @@ use crate::house::repository::{assert_none, root};
 use crate::machine::Machine;
 use crate::metrics_listener::request;
 use crate::share;
-use crate::wait::until;
+use crate::wait::poll;
 use serde_json::{Value, json};
 use std::process::Command;
 use yaml_rust2::{Yaml, YamlLoader};
@@ -46,13 +46,9 @@ fn selectors(query: &str) -> Vec<(&str, Vec<String>)> {
 
 /// Starts an agent, and returns its metrics once they contain `awaited`.
 fn scrape(machine: &Machine, name: &str, args: &[&str], awaited: &str) -> String {
-    let (address, mut page) = (share::address(), String::new());
+    let address = share::address();
     let _agent = machine.start(name, &[&["--metrics", &address], args].concat());
-    until(awaited, || {
-        page = request(&address, "GET", "/metrics").1;
-        page.contains(awaited)
-    });
-    page
+    poll(awaited, || request(&address, "GET", "/metrics").1, |page| page.contains(awaited))
 }
 
 /// Returns the metrics of two agents that together run every feature.
@@ -97,8 +93,7 @@ fn promtool_accepts_the_rules_and_the_queries_of_the_dashboard() {
     let machine = Machine::new();
     let rule = |query: &String| json!({ "record": "panel", "expr": query.replace("$__rate_interval", "1m") });
     let rules = json!({ "groups": [{ "name": "dashboard", "rules": panel_queries().iter().map(rule).collect::<Vec<_>>() }] });
-    let panels = machine.path("panels.yml");
-    std::fs::write(&panels, rules.to_string()).expect("a file");
+    let panels = machine.write("panels.yml", rules.to_string());
     for args in [["test", "rules", "alerts.test.yml"], ["check", "config", "prometheus.yml"], ["check", "rules", &panels]] {
         run(Command::new("promtool").args(args).current_dir(root().join("contrib/prometheus")))
             .unwrap_or_else(|why| panic!("{why}"));

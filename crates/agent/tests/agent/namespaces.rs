@@ -4,6 +4,7 @@
 //! tests are in this binary because they wait for over a minute, as others here do.
 #![cfg(target_os = "linux")]
 
+use crate::machine::Agent;
 use crate::wait::TIMEOUT;
 use crate::{debian, programs};
 use serde_json::Value;
@@ -110,7 +111,7 @@ type Notifications = Arc<(Mutex<Vec<(String, String, u64)>>, Condvar)>;
 
 /// A member process and its output.
 struct Member {
-    process: Child,
+    process: Agent,
     stdin: ChildStdin,
     notifications: Notifications,
 }
@@ -127,7 +128,7 @@ impl Member {
                 into.1.notify_all();
             }
         });
-        Member { stdin: process.stdin.take().expect("piped"), process, notifications }
+        Member { stdin: process.stdin.take().expect("piped"), process: Agent::of(process), notifications }
     }
 
     /// Returns the number of notifications so far, for use as the start index of a later wait.
@@ -168,17 +169,6 @@ impl Member {
 
     fn send_command(&mut self, line: &str) {
         writeln!(self.stdin, "{line}").expect("the member reads standard input");
-    }
-
-    fn signal(&self, name: &str) {
-        sh(&format!("kill -{name} {}", self.process.id())).expect("the command runs");
-    }
-}
-
-impl Drop for Member {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }
 
@@ -281,7 +271,7 @@ fn cut_one_way(network: &Network, one: &Member, two: &Member) {
 
 fn kill_and_restart(network: &Network, one: &Member, two: Member, three: &Member) -> Member {
     let marks = [one.mark(), three.mark()];
-    two.signal("KILL");
+    two.process.signal("-KILL");
     drop(two);
     one.expect_event(marks[0], "down", "node-2");
     three.expect_event(marks[1], "down", "node-2");
@@ -295,11 +285,11 @@ fn kill_and_restart(network: &Network, one: &Member, two: Member, three: &Member
 /// After SIGCONT the node refutes its death and suspects no other node.
 fn stop_and_continue(one: &Member, two: &Member, three: &Member) {
     let marks = [one.mark(), two.mark()];
-    three.signal("STOP");
+    three.process.signal("-STOP");
     one.expect_event(marks[0], "down", "node-3");
     one.expect_no_event(one.mark(), Duration::from_secs(20), "up", "node-3");
     let marks = [one.mark(), two.mark(), three.mark()];
-    three.signal("CONT");
+    three.process.signal("-CONT");
     one.expect_event(marks[0], "up", "node-3");
     two.expect_event(marks[1], "up", "node-3");
     three.expect_no_event(marks[2], Duration::from_secs(5), "suspect", "");
@@ -313,6 +303,6 @@ fn leave(one: &Member, two: &Member, mut three: Member) {
     three.send_command("leave");
     one.expect_event(marks[0], "left", "node-3");
     two.expect_event(marks[1], "left", "node-3");
-    assert!(three.process.wait().expect("the process exits").success());
+    assert!(three.process.wait().0.success());
     one.expect_no_event(marks[0], Duration::ZERO, "down", "");
 }

@@ -2,8 +2,9 @@
 #![cfg(target_os = "linux")]
 
 use crate::debian::have;
-use crate::machine::{Agent, Machine, assert_exit, count_alive, skipped, start_three, text};
+use crate::machine::{Machine, assert_exit, skipped, start_three, text};
 use crate::partition::Hosts;
+use crate::wait::poll;
 use serde_json::Value;
 
 fn health(machine: &Machine, agent: &str) -> Value {
@@ -12,23 +13,11 @@ fn health(machine: &Machine, agent: &str) -> Value {
 
 #[track_caller]
 fn until_health(machine: &Machine, agent: &str, predicate: impl Fn(&Value) -> bool) -> Value {
-    let deadline = crate::wait::Deadline::new();
-    loop {
-        let health = health(machine, agent);
-        if predicate(&health) {
-            return health;
-        }
-        deadline.pause(health);
-    }
+    poll(agent, || health(machine, agent), predicate)
 }
 
 fn fails_with(health: &Value, check: &str, word: &str) -> bool {
     health["checks"][check] == false && health["problems"][check].as_str().is_some_and(|problem| problem.contains(word))
-}
-
-fn log_of(agent: Agent) -> String {
-    agent.signal("-KILL");
-    agent.wait().1
 }
 
 fn hosts(id: u32) -> Option<Hosts> {
@@ -42,7 +31,7 @@ fn blocked_udp_fails_the_blocked_agent_and_not_its_peers() {
     let _a = hosts.agent_at(&machine, 2, "a", "10.79.0.2:7946", &[]);
     let _c = hosts.agent_at(&machine, 2, "c", "10.79.0.2:7947", &[]);
     let b = hosts.agent_at(&machine, 1, "b", "10.79.0.1:7946", &[]);
-    machine.until(&["members", "--agent", "b"], |all| count_alive(all) == 3);
+    machine.wait_for_members(&["b"], 3);
     until_health(&machine, "b", |health| health["ready"] == true);
 
     hosts.exec(1, "iptables -A INPUT -p udp -j DROP");
@@ -52,7 +41,7 @@ fn blocked_udp_fails_the_blocked_agent_and_not_its_peers() {
 
     hosts.exec(1, "iptables -F");
     until_health(&machine, "b", |health| health["ok"] == true && health["ready"] == true);
-    let log = log_of(b);
+    let log = b.stop("-KILL").1;
     assert!(log.lines().any(|line| line.contains("probe over UDP failed") && line.contains("peer=")), "{log}");
 }
 
@@ -74,7 +63,7 @@ fn a_loopback_bind_is_blamed_and_not_the_seed() {
     until_health(&machine, "b", |health| fails_with(health, "joined", "`bind`"));
     let error = text(&machine.bruit(&["join", "10.79.0.2", "--agent", "b"]).stderr);
     assert!(error.contains("loopback") && !error.contains("refused"), "{error}");
-    let log = log_of(b);
+    let log = b.stop("-KILL").1;
     assert!(log.contains("loopback") && !log.contains("refused"), "{log}");
 }
 
@@ -85,7 +74,7 @@ fn an_agent_that_is_cut_off_from_several_members_is_not_ready() {
     let _a = hosts.agent_at(&machine, 2, "a", "10.79.0.2:7946", &[]);
     let _c = hosts.agent_at(&machine, 2, "c", "10.79.0.2:7947", &[]);
     let _b = hosts.agent_at(&machine, 1, "b", "10.79.0.1:7946", &[]);
-    machine.until(&["members", "--agent", "b"], |all| count_alive(all) == 3);
+    machine.wait_for_members(&["b"], 3);
     until_health(&machine, "b", |health| health["ready"] == true);
     hosts.set_link("down");
     until_health(&machine, "b", |health| fails_with(health, "connected", "no other member") && health["ready"] == false);
@@ -93,8 +82,7 @@ fn an_agent_that_is_cut_off_from_several_members_is_not_ready() {
 
 #[test]
 fn a_survivor_stays_ready_when_its_peers_crash() {
-    let machine = Machine::new();
-    let [a, b, _c] = start_three(&machine);
+    let (machine, [a, b, _c]) = start_three(&[]);
     until_health(&machine, "c", |health| health["ready"] == true);
     drop((a, b));
     ["a", "b"].iter().for_each(|peer| machine.wait_for_status("c", peer, "dead"));
@@ -141,6 +129,7 @@ fn rejected_packets_are_logged_once_with_their_sender() {
     (0..50).for_each(|_| _ = socket.send_to(&[0xFF; 40], &address).expect("the packet is sent"));
     // Every call passes through the node's task, which reads its sources in turn.
     (0..3).for_each(|_| drop(machine.json(&["info", "--agent", "a"])));
-    let (log, sender) = (log_of(a), socket.local_addr().expect("an address").to_string());
+    let log = a.stop("-KILL").1;
+    let sender = socket.local_addr().expect("an address").to_string();
     assert_eq!(log.lines().filter(|line| line.contains("receive failed") && line.contains(&sender)).count(), 1, "{log}");
 }

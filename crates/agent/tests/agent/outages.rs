@@ -1,6 +1,6 @@
 //! What an agent reports during and after an outage of its peers.
 
-use crate::machine::{Agent, Machine, assert_exit};
+use crate::machine::{Machine, assert_exit};
 use crate::{share, streams, wait};
 use serde_json::Value;
 
@@ -30,26 +30,22 @@ fn missed_events_are_logged_and_streamed() {
     let (machine, at_a, at_b) = (Machine::new(), share::address(), share::address());
     let start_a = || machine.start_at("a", &at_a, &["--data-dir", &machine.path("a"), "--join", &at_b]).0;
     let start_b = || machine.start_at("b", &at_b, &["--data-dir", &machine.path("b")]).0;
-    let stop = |agent: Agent, signal| {
-        agent.signal(signal);
-        agent.wait().1
-    };
     let (b, a) = (start_b(), start_a());
     machine.wait_for_status("b", "a", "alive");
     assert_exit(&machine.bruit(&["event", "first", "--wait", "all", "--agent", "b"]), 0);
     // This shows that `a` has recorded the event, and so has a position from which to count.
     streams::event(&mut streams::open(&machine, FROM_START), "event");
-    stop(a, "-KILL");
+    a.stop("-KILL");
     for _ in 0..5 {
         assert_exit(&machine.bruit(&["event", "lost", "--agent", "b"]), 0);
     }
-    stop(b, "-TERM");
+    b.stop("-TERM");
     let (_b, a) = (start_b(), start_a());
     machine.wait_for_status("b", "a", "alive");
     // The gap becomes visible with the next event.
     assert_exit(&machine.bruit(&["event", "next", "--wait", "all", "--agent", "b"]), 0);
     let record = streams::event(&mut streams::open(&machine, FROM_START), "missed").join("\n");
     assert!(record.contains("\"missed\":5"), "{record}");
-    let log = stop(a, "-TERM");
+    let log = a.stop("-TERM").1;
     assert!(log.lines().any(|line| line.contains("WARN") && line.contains("events were missed")), "{log}");
 }

@@ -2,7 +2,7 @@
 #![cfg(target_os = "linux")]
 
 use crate::debian::{have, run, skipped};
-use crate::machine::{Machine, assert_exit, text};
+use crate::machine::{Machine, assert_exit, assert_stderr};
 use std::process::Command;
 
 const BUILD: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../contrib/debian/build");
@@ -51,8 +51,6 @@ fn build_script_names_a_wrong_argument() {
         (&["--out"], "--out needs a value"),
         (&["--binary=no-such-file"], "no-such-file is not an executable file"),
     ] {
-        let out = Command::new(BUILD).args(args).output().expect("the script runs");
-        assert_exit(&out, 2);
-        assert!(text(&out.stderr).contains(cause), "{}", text(&out.stderr));
+        assert_stderr(&Command::new(BUILD).args(args).output().expect("the script runs"), 2, &[cause]);
     }
 }

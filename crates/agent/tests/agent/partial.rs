@@ -1,7 +1,7 @@
 //! Agents with partial membership.
 
 use crate::http::get;
-use crate::machine::{Agent, Machine, assert_exit, text};
+use crate::machine::{Agent, Machine, assert_exit, assert_stderr, start_one, text};
 
 /// Starts eight agents. The last uses the membership mode `last`, and the others use `partial`.
 fn start_eight(machine: &Machine, last: &str) -> Vec<Agent> {
@@ -34,20 +34,16 @@ fn active_views_are_bounded_and_event_reaches_all() {
         (&28.0.into(), &8.into(), &8.into(), &"a7".into())
     );
     let all = machine.bruit(&["event", "deploy", "v2", "--wait", "all", "--agent", "a5"]);
-    assert_exit(&all, 7);
-    assert!(text(&all.stderr).contains("this node uses partial membership"), "{all:?}");
+    assert_stderr(&all, 7, &["this node uses partial membership"]);
 }
 
 #[test]
 fn only_commands_that_need_full_membership_are_rejected() {
-    let machine = Machine::new();
-    let (_agent, _) = machine.start("a", &["--membership", "partial"]);
+    let (machine, _agent) = start_one(&["--membership", "partial"]);
     let refused =
         ["state ls", "state set a b", "kv ls", "kv put a b", "history", "force-leave b", "event ls --tree", "kv status"];
     for command in refused {
-        let out = machine.bruit(&command.split(' ').collect::<Vec<_>>());
-        assert_exit(&out, 7);
-        assert!(text(&out.stderr).contains("this node uses partial membership"), "{command}: {}", text(&out.stderr));
+        assert_stderr(&machine.run(command), 7, &["this node uses partial membership"]);
     }
     assert_exit(&machine.bruit(&["wait"]), 0);
     for path in ["/v1/info", "/v1/members", "/v1/peers", "/v1/health", "/v1/events", "/readyz", "/v1/picture"] {

@@ -65,24 +65,22 @@ impl Drop for Hosts {
     }
 }
 
+/// Creates the hosts. If that is not allowed, reports the test as skipped and returns `None`.
+pub(crate) fn hosts(id: u32) -> Option<Hosts> {
+    Hosts::up(id).inspect_err(|why| skipped("network namespaces", why)).ok()
+}
+
 #[test]
 fn sigterm_during_partition_exits_successfully_in_time() {
-    let hosts = match Hosts::up(1) {
-        Ok(hosts) => hosts,
-        Err(why) => return skipped("network namespaces", &why),
-    };
+    let Some(hosts) = hosts(1) else { return };
     let machine = Machine::new();
     // Control sockets are files, so the partition does not affect them.
     let _b = hosts.agent(&machine, 2, "b", 7946);
     let _c = hosts.agent(&machine, 2, "c", 7947);
     let a = hosts.agent(&machine, 1, "a", 7946);
-    for name in ["a", "b", "c"] {
-        machine.until(&["members", "--agent", name], |all| count_alive(all) == 3);
-    }
+    machine.wait_for_members(&["a", "b", "c"], 3);
     hosts.set_link("down");
-    a.signal("-TERM");
-    let (status, log) = a.wait();
-    assert_eq!(status.code(), Some(0), "{log}");
+    let log = a.terminate();
     // The protocol stopped waiting for acknowledgements before the agent's leave timeout of ten seconds.
     assert!(log.contains("left") && !log.contains("not acknowledged in time"), "{log}");
     // The leave reached no peer, so their failure detectors declare the agent dead.
@@ -95,19 +93,14 @@ fn sigterm_during_partition_exits_successfully_in_time() {
 /// state of `c` reach `a` through `b`.
 #[test]
 fn heartbeats_are_relayed_around_a_cut_link() {
-    let hosts = match Hosts::up(2) {
-        Ok(hosts) => hosts,
-        Err(why) => return skipped("network namespaces", &why),
-    };
+    let Some(hosts) = hosts(2) else { return };
     let machine = Machine::new();
     ip(&format!("-n {} addr add 10.79.0.3/24 dev eth0", hosts.name(2))).expect("another address");
     let both = ["--state-detector", "both"];
     let _b = hosts.agent_at(&machine, 2, "b", "10.79.0.2:7946", &both);
     let _c = hosts.agent_at(&machine, 2, "c", "10.79.0.3:7946", &both);
     let _a = hosts.agent_at(&machine, 1, "a", "10.79.0.1:7946", &both);
-    for name in ["a", "b", "c"] {
-        machine.until(&["members", "--agent", name], |all| count_alive(all) == 3);
-    }
+    machine.wait_for_members(&["a", "b", "c"], 3);
     ip(&format!("-n {} route add blackhole 10.79.0.3/32", hosts.name(1))).expect("a sends nothing to c");
     ip(&format!("-n {} rule add from 10.79.0.3 to 10.79.0.1 blackhole", hosts.name(2))).expect("c sends nothing to a");
     let version = |all: &serde_json::Value| all[0]["version"].as_u64().unwrap_or_default();
@@ -126,15 +119,12 @@ fn heartbeats_are_relayed_around_a_cut_link() {
 /// with `--advertise` keeps the configured one.
 #[test]
 fn node_bound_to_all_interfaces_follows_address_change() {
-    let hosts = match Hosts::up(3) {
-        Ok(hosts) => hosts,
-        Err(why) => return skipped("network namespaces", &why),
-    };
+    let Some(hosts) = hosts(3) else { return };
     let machine = Machine::new();
     let _b = hosts.agent(&machine, 2, "b", 7946);
     let _a = hosts.agent_at(&machine, 1, "a", "0.0.0.0:7946", &[]);
     let _advertising = hosts.agent_at(&machine, 1, "fixed", "0.0.0.0:7947", &["--advertise", "10.79.0.1:7947"]);
-    machine.until(&["members", "--agent", "b"], |all| count_alive(all) == 3);
+    machine.wait_for_members(&["b"], 3);
     let host = hosts.name(1);
     ip(&format!("-n {host} addr add 10.79.0.7/32 dev eth0")).expect("a second address is added");
     ip(&format!("-n {host} addr del 10.79.0.1/24 dev eth0")).expect("the old address is removed");
@@ -148,10 +138,7 @@ fn node_bound_to_all_interfaces_follows_address_change() {
 /// Both sides of a partition accept writes. After it heals, both have all of them, including the delete.
 #[test]
 fn a_key_that_is_deleted_during_a_partition_stays_deleted() {
-    let hosts = match Hosts::up(4) {
-        Ok(hosts) => hosts,
-        Err(why) => return skipped("network namespaces", &why),
-    };
+    let Some(hosts) = hosts(4) else { return };
     let machine = Machine::new();
     let _b = hosts.agent(&machine, 2, "b", 7946);
     let _a = hosts.agent(&machine, 1, "a", 7946);
@@ -176,10 +163,7 @@ fn a_key_that_is_deleted_during_a_partition_stays_deleted() {
 
 #[test]
 fn each_side_of_a_partition_owns_all_keys_until_it_heals() {
-    let hosts = match Hosts::up(20) {
-        Ok(hosts) => hosts,
-        Err(why) => return skipped("network namespaces", &why),
-    };
+    let Some(hosts) = hosts(20) else { return };
     let machine = Machine::new();
     let _b = hosts.agent_at(&machine, 2, "b", "10.79.0.2:7946", &["--ring", "ready"]);
     let _a = hosts.agent_at(&machine, 1, "a", "10.79.0.1:7946", &["--ring", "ready"]);

@@ -1,7 +1,7 @@
 //! Access control: by peer credentials on the control socket, and by bind address over TCP.
 
 use crate::debian::run;
-use crate::machine::{Agent, Machine, assert_exit, skipped, text};
+use crate::machine::{Agent, Machine, assert_exit, assert_stderr, skipped, start_one};
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::process::Command;
@@ -35,9 +35,7 @@ fn other_user_is_denied_even_if_socket_is_world_writable() {
         command.args(["--reuid", NOBODY, "--regid", NOBODY]).args(groups).arg(&bruit).args(["members", "--agent"]);
         command.arg(&socket).output().expect("the command runs")
     };
-    let out = run_as(&["--clear-groups"]);
-    assert_exit(&out, 4);
-    assert!(text(&out.stderr).contains("user 65534 is not allowed"), "{}", text(&out.stderr));
+    assert_stderr(&run_as(&["--clear-groups"]), 4, &["user 65534 is not allowed"]);
     // Membership of the socket's group is enough, even as the last of several supplementary groups.
     assert_exit(&run_as(&["--groups", "7,0"]), 0);
 }
@@ -75,8 +73,7 @@ fn member_of_socket_group_is_allowed_when_proc_is_hidden() {
 /// A user who cannot list the sockets or connect to one gets a permission error, not a report that no agent is running.
 #[test]
 fn permission_error_is_not_reported_as_missing_agent() {
-    let machine = Machine::new();
-    let (_a, _) = machine.start("a", &[]);
+    let (machine, _a) = start_one(&[]);
     let (bruit, folder) = (copy_binary(&machine), machine.0.join("bruit"));
     let mode = |path: &PathBuf, mode| {
         std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode)).expect("the mode is changed")
@@ -93,10 +90,7 @@ fn permission_error_is_not_reported_as_missing_agent() {
     for (folder_mode, action) in [(0o750, "look for agents in"), (0o755, "reach the agent at")] {
         mode(&folder, folder_mode);
         for args in [&["health"][..], &["health", "--agent", "a"]] {
-            let out = run_as(args).expect("the command runs");
-            assert_exit(&out, 4);
-            let stderr = text(&out.stderr);
-            assert!(stderr.contains(action) && stderr.contains("ermission denied") && stderr.contains("sudo"), "{stderr}");
+            assert_stderr(&run_as(args).expect("the command runs"), 4, &[action, "ermission denied", "sudo"]);
         }
     }
 }
@@ -108,15 +102,12 @@ fn tcp_is_read_only_unless_bound_to_loopback() {
     let at = machine.json(&["info"])["http"].as_str().expect("an address").to_owned();
     assert_exit(&machine.bruit(&["members", "--agent", &at]), 0);
     assert_exit(&machine.bruit(&["tags", "--set", "k=v", "--agent", &at]), 0);
-    agent.signal("-TERM");
-    assert_eq!(agent.wait().0.code(), Some(0));
+    agent.terminate();
 
     let (_b, _) = machine.start("b", &["--http", "0.0.0.0:0"]);
     let at = machine.json(&["info"])["http"].as_str().expect("an address").replace("0.0.0.0", "127.0.0.1");
     assert_exit(&machine.bruit(&["members", "--agent", &at]), 0);
     for change in [&["tags", "--set", "k=v"][..], &["leave"], &["event", "e"], &["reload"], &["log", "off"]] {
-        let out = machine.bruit(&[change, &["--agent", &at]].concat());
-        assert_exit(&out, 4);
-        assert!(text(&out.stderr).contains("the API is read-only"), "{}", text(&out.stderr));
+        assert_stderr(&machine.bruit(&[change, &["--agent", &at]].concat()), 4, &["the API is read-only"]);
     }
 }

@@ -1,6 +1,6 @@
 //! The phi accrual failure detector, alone and together with SWIM.
 
-use crate::machine::{Agent, Machine, assert_exit, count_alive, text, user_values};
+use crate::machine::{Agent, Machine, assert_exit, assert_stderr, start_one, start_three_on, text, user_values};
 use serde_json::Value;
 
 /// Settings with rounds of 50 ms, so that eighteen rounds take about a second.
@@ -8,16 +8,8 @@ const FAST_ROUNDS: &str = "[state]\nround = \"50ms\"\npeers = 3\n";
 
 /// Starts three agents that exchange heartbeats.
 fn start_with_detector(machine: &Machine, detector: &str) -> [Agent; 3] {
-    let config = machine.path("bruit.toml");
-    std::fs::write(&config, FAST_ROUNDS).expect("a file");
-    let flags = ["-c", &config, "--state-detector", detector];
-    let (a, at) = machine.start("a", &flags);
-    let (b, _) = machine.start("b", &[&flags[..], &["--join", &at]].concat());
-    let (c, _) = machine.start("c", &[&flags[..], &["--join", &at]].concat());
-    for name in ["a", "b", "c"] {
-        machine.until(&["members", "--agent", name], |all| count_alive(all) == 3);
-    }
-    [a, b, c]
+    let config = machine.write("bruit.toml", FAST_ROUNDS);
+    start_three_on(machine, &["-c", &config, "--state-detector", detector])
 }
 
 /// Returns whether the output of `state ls --phi` has these verdicts for `c`.
@@ -101,9 +93,6 @@ fn why_explains_a_dead_node() {
 
 #[test]
 fn phi_is_unavailable_without_heartbeats() {
-    let machine = Machine::new();
-    let (_a, _) = machine.start("a", &[]);
-    let out = machine.bruit(&LS);
-    assert_exit(&out, 7);
-    assert!(text(&out.stderr).contains("--state-detector both"), "{}", text(&out.stderr));
+    let (machine, _a) = start_one(&[]);
+    assert_stderr(&machine.bruit(&LS), 7, &["--state-detector both"]);
 }

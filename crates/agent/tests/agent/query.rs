@@ -1,8 +1,9 @@
 //! `bruit query` and the routes of queries. The tests act as the handlers.
 
 use crate::http::{connect, get, http};
-use crate::machine::{Agent, Machine, assert_exit, start_three, start_three_with, text};
-use crate::{schema, wait};
+use crate::machine::{Machine, assert_exit, json_lines, start_one, start_three, text};
+use crate::schema::validate_as;
+use crate::wait;
 use bruit::query::MAX_PAYLOAD;
 use bruit_api::bytes::to_base64;
 use serde_json::{Value, json};
@@ -10,14 +11,6 @@ use std::io::{BufRead, BufReader, Lines, Write};
 use std::net::TcpListener;
 use std::os::unix::net::UnixStream;
 use std::process::{Child, Output, Stdio};
-use std::sync::LazyLock;
-
-static DOCUMENT: LazyLock<Value> = LazyLock::new(|| serde_json::from_str(bruit_api::OPENAPI).unwrap());
-
-#[track_caller]
-fn validate(name: &str, value: &Value) {
-    schema::validate(&DOCUMENT, &json!({ "$ref": format!("#/components/schemas/{name}") }), value);
-}
 
 /// Formats a request in HTTP/1.0, whose response is not chunked.
 fn request(path: &str, body: &Value) -> String {
@@ -51,7 +44,7 @@ impl<'a> Handler<'a> {
         let deadline = wait::Deadline::new();
         let mut lines = self.lines.by_ref().map(Result::unwrap).inspect(|_| deadline.check("no event"));
         let event = lines.find_map(|line| serde_json::from_str(line.strip_prefix("data: ")?).ok())?;
-        validate("HandlerEvent", &event);
+        validate_as("HandlerEvent", &event);
         Some(event)
     }
 
@@ -64,7 +57,7 @@ impl<'a> Handler<'a> {
         let query = self.next().unwrap();
         let (status, claim) = self.post(&query, "claim", &json!({}));
         assert_eq!(status, 200, "{claim}");
-        validate("Claim", &claim);
+        validate_as("Claim", &claim);
         query
     }
 
@@ -93,8 +86,10 @@ fn finish(query: Child, code: i32) -> Output {
 /// Waits for a query with `-o json`, and returns its events.
 #[track_caller]
 fn events(query: Child, code: i32) -> Vec<Value> {
-    let events: Vec<Value> = text(&finish(query, code).stdout).lines().map(|line| serde_json::from_str(line).unwrap()).collect();
-    events.iter().for_each(|event| validate("QueryEvent", event));
+    let events = json_lines(&finish(query, code));
+    for event in &events {
+        validate_as("QueryEvent", event);
+    }
     events
 }
 
@@ -106,8 +101,7 @@ fn assert_contains(output: &[u8], parts: &[&str]) {
 
 #[test]
 fn query_prints_each_outcome_and_exits_0_only_if_all_succeed() {
-    let machine = Machine::new();
-    let _agents = start_three(&machine);
+    let (machine, _agents) = start_three(&[]);
     let (mut a, mut b) = (Handler::register(&machine, "a"), Handler::register(&machine, "b"));
     let query = ask(&machine, "deploy v2");
     a.answer(&json!({ "exit_code": 0, "output": "one\n\u{1b}[2Jtwo\n" }));
@@ -127,8 +121,7 @@ fn query_prints_each_outcome_and_exits_0_only_if_all_succeed() {
 
 #[test]
 fn largest_payload_arrives_intact_and_long_output_is_cut() {
-    let machine = Machine::new();
-    let _agents = start_three(&machine);
+    let (machine, _agents) = start_three(&[]);
     let mut b = Handler::register(&machine, "b");
     let with_input = |line, input: &[u8]| {
         let mut query = ask(&machine, line);
@@ -149,8 +142,7 @@ fn largest_payload_arrives_intact_and_long_output_is_cut() {
 
 #[test]
 fn rolling_query_stops_at_the_first_failure() {
-    let machine = Machine::new();
-    let _agents = start_three(&machine);
+    let (machine, _agents) = start_three(&[]);
     let [mut a, mut b, mut c] = ["a", "b", "c"].map(|agent| Handler::register(&machine, agent));
     let query = ask(&machine, "deploy --parallel 1 --stop-on-failure -o json");
     a.answer(&json!({}));
@@ -169,8 +161,7 @@ fn assert_next_query_is_new(machine: &Machine, handler: &mut Handler<'_>) {
 
 #[test]
 fn query_is_claimed_once_and_refused_only_before_its_claim() {
-    let machine = Machine::new();
-    let _agent = machine.start("a", &[]);
+    let (machine, _agent) = start_one(&[]);
     let mut a = Handler::register(&machine, "a");
     let code = |(status, problem): (u16, Value)| (status, problem["code"].as_str().unwrap_or_default().to_owned());
     let (query, busy) = (ask(&machine, "deploy"), json!({ "busy": true }));
@@ -191,8 +182,7 @@ fn query_is_claimed_once_and_refused_only_before_its_claim() {
 
 #[test]
 fn expired_query_cannot_be_claimed() {
-    let machine = Machine::new();
-    let _agent = machine.start("a", &[]);
+    let (machine, _agent) = start_one(&[]);
     let _stalled = Handler::register(&machine, "a");
     let [start, result, _] = &events(ask(&machine, "deploy --timeout 200ms -o json"), 5)[..] else { panic!("three events") };
     // It is silent if the agent was not scheduled for the whole grace period.
@@ -202,8 +192,7 @@ fn expired_query_cannot_be_claimed() {
 
 #[test]
 fn paused_member_is_never_asked_and_does_not_start_the_query_later() {
-    let machine = Machine::new();
-    let [_a, paused, _c] = start_three_with(&machine, &["--profile", "wan"]);
+    let (machine, [_a, paused, _c]) = start_three(&["--profile", "wan"]);
     let mut b = Handler::register(&machine, "b");
     assert_next_query_is_new(&machine, &mut b);
     paused.signal("-STOP");
@@ -217,15 +206,13 @@ fn paused_member_is_never_asked_and_does_not_start_the_query_later() {
 
 #[test]
 fn member_that_returns_is_asked_and_its_restart_during_the_run_is_reported_at_once() {
-    let machine = Machine::new();
-    let [a, _b, c] = start_three(&machine);
-    let seed = machine.json(&["info", "--agent", "a"])["bound"].as_str().unwrap().to_owned();
-    let address = machine.json(&["info", "--agent", "c"])["bound"].as_str().unwrap().to_owned();
+    let (machine, [a, _b, c]) = start_three(&[]);
+    let seed = machine.address_of("a");
+    let address = machine.address_of("c");
     let mut b = Handler::register(&machine, "b");
     let query = ask(&machine, "deploy --node b --node c --parallel 1 -o json");
     let running = b.claim();
-    c.signal("-TERM");
-    c.wait();
+    c.stop("-TERM");
     machine.wait_for_status("a", "c", "left");
 
     assert_eq!(b.post(&running, "answer", &json!({})).0, 200);
@@ -245,8 +232,7 @@ fn member_that_returns_is_asked_and_its_restart_during_the_run_is_reported_at_on
 
 #[test]
 fn members_that_are_down_are_named_and_no_match_is_an_error() {
-    let machine = Machine::new();
-    let [_a, _b, c] = start_three(&machine);
+    let (machine, [_a, _b, c]) = start_three(&[]);
     drop(c);
     machine.wait_for_status("a", "c", "dead");
     let mut a = Handler::register(&machine, "a");
@@ -269,8 +255,7 @@ fn start_rolling(machine: &Machine, a: &mut Handler<'_>, b: &mut Handler<'_>) ->
 
 #[test]
 fn interrupt_stops_further_starts_and_names_the_members_without_a_result() {
-    let machine = Machine::new();
-    let _agents = start_three(&machine);
+    let (machine, _agents) = start_three(&[]);
     let [mut a, mut b, mut c] = ["a", "b", "c"].map(|agent| Handler::register(&machine, agent));
     let (query, running) = start_rolling(&machine, &mut a, &mut b);
     rustix::process::kill_process(rustix::process::Pid::from_child(&query), rustix::process::Signal::INT).unwrap();
@@ -284,8 +269,7 @@ fn interrupt_stops_further_starts_and_names_the_members_without_a_result() {
 #[test]
 fn stopped_agent_ends_its_streams_and_the_query_names_the_members_without_a_result() {
     for signal in ["-TERM", "-KILL"] {
-        let machine = Machine::new();
-        let [asking, _b, _c]: [Agent; 3] = start_three(&machine);
+        let (machine, [asking, _b, _c]) = start_three(&[]);
         let [mut a, mut b] = ["a", "b"].map(|agent| Handler::register(&machine, agent));
         let (query, _) = start_rolling(&machine, &mut a, &mut b);
         asking.signal(signal);
@@ -297,8 +281,7 @@ fn stopped_agent_ends_its_streams_and_the_query_names_the_members_without_a_resu
 
 #[test]
 fn invalid_requests_are_refused() {
-    let machine = Machine::new();
-    let _agent = machine.start("a", &[]);
+    let (machine, _agent) = start_one(&[]);
     for (body, status) in [
         (json!({ "name": "" }), 422),
         (json!({ "name": "q", "parallel": 0 }), 422),
@@ -318,8 +301,7 @@ fn invalid_requests_are_refused() {
 
 #[test]
 fn handlers_are_limited() {
-    let machine = Machine::new();
-    let _agent = machine.start("a", &[]);
+    let (machine, _agent) = start_one(&[]);
     let handlers: Vec<Handler<'_>> = (0..256).map(|_| Handler::register(&machine, "a")).collect();
     assert_eq!(post(&machine, "a", "/v1/query-handlers", &json!({})).1["code"], "too-many-streams");
     drop(handlers);
@@ -328,8 +310,7 @@ fn handlers_are_limited() {
 
 #[test]
 fn partial_membership_refuses_queries_with_the_reason() {
-    let machine = Machine::new();
-    let _agent = machine.start("a", &["--membership", "partial"]);
+    let (machine, _agent) = start_one(&["--membership", "partial"]);
     assert_contains(&finish(ask(&machine, "deploy"), 7).stderr, &["full membership"]);
     assert_eq!(post(&machine, "a", "/v1/query-handlers", &json!({})).1["code"], "needs-all-members");
 }

@@ -1,6 +1,6 @@
 //! `bruit reload` and SIGHUP, which apply new settings atomically.
 
-use crate::machine::{Agent, Machine, assert_exit, text};
+use crate::machine::{Agent, Machine, assert_exit, assert_stderr};
 use crate::wait;
 use serde_json::json;
 use std::io::{BufRead, BufReader};
@@ -11,10 +11,8 @@ const VALID_SETTINGS: &str = "label = \"blue\"\nlog = \"info\"\n[tags]\nrole = \
 #[test]
 fn reload_applies_dynamic_settings_and_lists_those_needing_restart() {
     let machine = Machine::new();
-    let file = machine.0.join("bruit.toml");
-    let config = file.to_str().expect("UTF-8");
-    std::fs::write(&file, VALID_SETTINGS).expect("a file");
-    let (a, _) = machine.start("a", &["-c", config, "--tag", "flag=stays"]);
+    let file = machine.write("bruit.toml", VALID_SETTINGS);
+    let (a, _) = machine.start("a", &["-c", &file, "--tag", "flag=stays"]);
     assert_exit(&machine.bruit(&["tags", "--set", "manual=stays"]), 0);
     assert_eq!(machine.json(&["reload"]), json!({ "changed": [], "restart": [] }));
 
@@ -31,32 +29,23 @@ fn reload_applies_dynamic_settings_and_lists_those_needing_restart() {
     a.signal("-HUP");
     machine.until(&["tags"], |tags| tags["role"] == "web" && tags["zone"] == "a");
     assert_eq!(machine.json(&["log"]), json!({ "filter": "info" }));
-    a.signal("-TERM");
-    let (status, log) = a.wait();
-    assert_eq!(status.code(), Some(0), "{log}");
+    let log = a.terminate();
     assert!(log.contains("SIGHUP") && log.contains("changed=\"log, leave_within, tags\""), "{log}");
 }
 
 #[test]
 fn invalid_setting_aborts_the_whole_reload() {
     let machine = Machine::new();
-    let file = machine.0.join("bruit.toml");
-    let config = file.to_str().expect("UTF-8");
-    std::fs::write(&file, VALID_SETTINGS).expect("a file");
-    let (a, _) = machine.start("a", &["-c", config]);
+    let file = machine.write("bruit.toml", VALID_SETTINGS);
+    let (a, _) = machine.start("a", &["-c", &file]);
     std::fs::write(&file, "log = \"debug\"\nprofile = \"lann\"\n[tags]\nrole = \"db\"\n").expect("a file");
-    let out = machine.bruit(&["reload"]);
-    assert_exit(&out, 78);
-    let stderr = text(&out.stderr);
-    assert!(stderr.contains("bruit.toml:2:11") && stderr.contains("did you mean `lan`?"), "{stderr}");
+    assert_stderr(&machine.bruit(&["reload"]), 78, &["bruit.toml:2:11", "did you mean `lan`?"]);
     a.signal("-HUP");
     std::fs::remove_file(&file).expect("the path exists");
     assert_exit(&machine.bruit(&["reload"]), 78);
     assert_eq!(machine.json(&["tags"]), json!({ "role": "web", "zone": "a" }));
     assert_eq!(machine.json(&["log"]), json!({ "filter": "info" }));
-    a.signal("-TERM");
-    let (status, log) = a.wait();
-    assert_eq!(status.code(), Some(0), "{log}");
+    let log = a.terminate();
     assert!(log.contains("settings are unchanged") && log.contains("did you mean `lan`?"), "{log}");
 }
 
@@ -85,9 +74,7 @@ fn reload_disables_encryption_only_explicitly() {
         [("", "the file is empty"), ("\0\0", "the file is empty"), ("[tags]\nrole = \"db\"\n", "set key_file again")]
     {
         std::fs::write(&file, contents).expect("a file");
-        let out = machine.bruit(&["reload"]);
-        assert_exit(&out, 78);
-        assert!(text(&out.stderr).contains(message), "{contents:?}: {}", text(&out.stderr));
+        assert_stderr(&machine.bruit(&["reload"]), 78, &[message]);
         assert_eq!(machine.json(&["keys", "ls"])["encrypt"], "require", "{contents:?}");
         assert_eq!(machine.json(&["tags"]), json!({ "role": "db" }), "{contents:?}");
     }
@@ -95,17 +82,14 @@ fn reload_disables_encryption_only_explicitly() {
     assert_eq!(machine.json(&["reload"])["changed"], json!(["key_file", "encrypt", "tags"]));
     // The agent is still bound beyond loopback, whatever the file sets, so plaintext still requires `encrypt = "off"`.
     std::fs::write(&file, "# encrypt = \"off\"\n").expect("a file");
-    let out = machine.bruit(&["reload"]);
-    assert_exit(&out, 78);
-    assert!(text(&out.stderr).contains("is not a loopback address"), "{}", text(&out.stderr));
+    assert_stderr(&machine.bruit(&["reload"]), 78, &["is not a loopback address"]);
 }
 
 /// A FIFO without a writer simulates a hung mount, because opening it blocks.
 #[test]
 fn blocked_reload_does_not_block_the_agent() {
     let machine = Machine::new();
-    let file = machine.path("bruit.toml");
-    std::fs::write(&file, VALID_SETTINGS).expect("a file");
+    let file = machine.write("bruit.toml", VALID_SETTINGS);
     let (a, _) = machine.start("a", &["-c", &file]);
     std::fs::remove_file(&file).expect("the path exists");
     assert!(Command::new("mkfifo").arg(&file).status().expect("mkfifo(1)").success());
@@ -113,15 +97,8 @@ fn blocked_reload_does_not_block_the_agent() {
     assert_eq!(machine.json(&["info"])["label"], "blue");
     assert!(reload.try_wait().expect("a child").is_none(), "the agent answers while it waits for the file");
     let out = reload.wait_with_output().expect("the process exits");
-    assert_exit(&out, 78);
-    let stderr = text(&out.stderr);
-    assert!(
-        stderr.contains("reading the settings timed out") && stderr.contains(&file) && stderr.contains("is hanging"),
-        "{stderr}"
-    );
+    assert_stderr(&out, 78, &["reading the settings timed out", &file, "is hanging"]);
     assert_eq!(machine.json(&["tags"]), json!({ "role": "web", "zone": "a" }));
-    a.signal("-TERM");
-    let (status, log) = a.wait();
-    assert_eq!(status.code(), Some(0), "{log}");
+    let log = a.terminate();
     assert!(log.contains("reading the settings timed out") && log.contains("settings are unchanged"), "{log}");
 }

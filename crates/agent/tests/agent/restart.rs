@@ -1,25 +1,11 @@
 //! Restarts with a data directory: persisted peers and history, locking, copies and corruption.
 
-use crate::machine::{Agent, Machine, assert_exit, count_alive};
+use crate::machine::{Machine, assert_exit, assert_stderr, copy_dir};
 use serde_json::{Value, json};
 use std::fs;
-use std::path::Path;
-use std::process::{Command, Stdio};
 
 fn history(machine: &Machine, name: &str) -> Value {
     machine.json(&["history", "--agent", name])
-}
-
-/// Kills the agent with SIGKILL.
-fn kill(mut agent: Agent) {
-    agent.child.kill().expect("the process is killed");
-    agent.child.wait().expect("the process exits");
-}
-
-/// Runs an agent that is expected not to start, and returns its exit code and standard error.
-fn run_to_failure(mut command: Command) -> (Option<i32>, String) {
-    let out = command.stdout(Stdio::null()).output().expect("the command runs");
-    (out.status.code(), String::from_utf8_lossy(&out.stderr).into_owned())
 }
 
 #[test]
@@ -31,7 +17,7 @@ fn agent_rejoins_without_seeds_and_keeps_history() {
     let (c, address_of_c) = machine.start("c", &["--data-dir", &dirs[2]]);
     machine.json(&["join", &at, "--agent", "c"]);
     for name in ["a", "b", "c"] {
-        machine.until(&["members", "--agent", name], |all| count_alive(all) == 3);
+        machine.wait_for_members(&[name], 3);
         let joins = machine.until(&["history", "--agent", name], |all| all.as_array().is_some_and(|all| all.len() == 2));
         let mut joins: Vec<_> = joins.as_array().expect("a list").iter().map(|e| [&e["what"], &e["node"], &e["by"]]).collect();
         joins.sort_by_key(|e| e[1].to_string());
@@ -43,9 +29,9 @@ fn agent_rejoins_without_seeds_and_keeps_history() {
     // After each of three crashes, `c` rejoins without seeds, has a higher incarnation, and adds no join to the history.
     let mut running = c;
     for restarts in 1..=3 {
-        kill(running);
+        drop(running);
         running = machine.start_at("c", &address_of_c, &["--data-dir", &dirs[2]]).0;
-        machine.until(&["members", "--agent", "c"], |all| count_alive(all) == 3);
+        machine.wait_for_members(&["c"], 3);
         machine.wait_for_status("a", "c", "alive");
         let now = machine.json(&["members", "c", "--agent", "c"])["incarnation"].as_u64().expect("a number");
         assert!(now >= before + restarts, "restart {restarts}: {now} after {before}");
@@ -63,9 +49,8 @@ fn data_directory_is_exclusive_to_one_agent() {
     let machine = Machine::new();
     let dir = machine.path("data");
     let (_a, _) = machine.start("a", &["--data-dir", &dir]);
-    let (code, stderr) = run_to_failure(machine.command(&["agent", "--node", "b", "--bind", "127.0.0.1:0", "--data-dir", &dir]));
-    assert_eq!(code, Some(1), "{stderr}");
-    assert!(stderr.contains("data") && stderr.contains("in use") && stderr.contains("another"), "{stderr}");
+    let out = machine.bruit(&["agent", "--node", "b", "--bind", "127.0.0.1:0", "--data-dir", &dir]);
+    assert_stderr(&out, 1, &["data", "in use", "another"]);
 }
 
 /// A cloned machine or a restored backup has the same node name. The node that was running first keeps it.
@@ -77,17 +62,11 @@ fn agent_with_copied_data_directory_exits() {
     let (_b, at) = machine.start("b", &[]);
     machine.json(&["join", &at, "--agent", "a"]);
     machine.wait_for_status("b", "a", "alive");
-    fs::create_dir(&copy).expect("a directory");
-    for entry in fs::read_dir(&dir).expect("a directory") {
-        let entry = entry.expect("an entry");
-        fs::copy(entry.path(), Path::new(&copy).join(entry.file_name())).expect("the file is copied");
-    }
+    copy_dir(&dir, &copy);
     // Use a separate runtime directory, so that the conflict is over the name and not the control socket.
     let elsewhere = Machine::new();
     let args = ["agent", "--node", "a", "--bind", "127.0.0.1:0", "--profile", "local", "--data-dir", &copy, "--join", &at];
-    let (code, stderr) = run_to_failure(elsewhere.command(&args));
-    assert_eq!(code, Some(1), "{stderr}");
-    assert!(stderr.contains("the name \"a\" is in use by another running node"), "{stderr}");
+    assert_stderr(&elsewhere.bruit(&args), 1, &["the name \"a\" is in use by another running node"]);
     machine.wait_for_status("b", "a", "alive");
     assert_exit(&machine.bruit(&["ping", "a", "--agent", "b"]), 0);
 }
@@ -98,9 +77,9 @@ fn corrupt_files_are_moved_aside_and_reported() {
     let dir = machine.path("data");
     let (a, at) = machine.start("a", &["--data-dir", &dir]);
     let (_b, _) = machine.start("b", &["--join", &at]);
-    machine.until(&["members", "--agent", "a"], |all| count_alive(all) == 2);
+    machine.wait_for_members(&["a"], 2);
     machine.until(&["history", "--agent", "a"], |all| all != &Value::Array(vec![]));
-    kill(a);
+    drop(a);
     for entry in fs::read_dir(&dir).expect("a directory") {
         let path = entry.expect("an entry").path();
         let bytes = fs::read(&path).expect("a file");
@@ -109,8 +88,6 @@ fn corrupt_files_are_moved_aside_and_reported() {
     let (a, _) = machine.start_at("a", &at, &["--data-dir", &dir]);
     machine.wait_for_status("b", "a", "alive");
     machine.until(&["history", "--agent", "a"], |all| all == &history(&machine, "b"));
-    a.signal("-TERM");
-    let (status, log) = a.wait();
-    assert_eq!(status.code(), Some(0), "{log}");
+    let log = a.terminate();
     assert!(log.contains("damaged") && log.contains("aside") || log.contains("bytes are lost"), "{log}");
 }

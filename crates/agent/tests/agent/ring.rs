@@ -1,6 +1,6 @@
 //! `bruit ring`: ownership, draining, held slots and mismatched settings.
 
-use crate::machine::{Machine, assert_exit, start_three_with, text};
+use crate::machine::{Machine, assert_exit, assert_stderr, start_one, start_three, text};
 use serde_json::{Value, json};
 
 fn statuses(ring: &Value) -> Vec<&str> {
@@ -9,8 +9,7 @@ fn statuses(ring: &Value) -> Vec<&str> {
 
 #[test]
 fn agents_agree_on_owners_and_one_drains() {
-    let machine = Machine::new();
-    let _agents = start_three_with(&machine, &["--ring", "ready"]);
+    let (machine, _agents) = start_three(&["--ring", "ready"]);
     let ready = |ring: &Value| statuses(ring) == ["ready"; 3];
     ["a", "b", "c"].iter().for_each(|agent| drop(machine.until(&["ring", "ls", "--agent", agent], ready)));
     let rings = ["a", "b", "c"].map(|agent| machine.until(&["ring", "ls", "--agent", agent], ready));
@@ -42,21 +41,15 @@ fn agents_agree_on_owners_and_one_drains() {
 
 #[test]
 fn ring_errors_name_cause_and_remedy() {
-    let machine = Machine::new();
-    let (_a, _) = machine.start("a", &[]);
+    let (machine, _a) = start_one(&[]);
     let (_b, _) = machine.start("b", &["--ring", "joining"]);
-    let out = machine.bruit(&["ring", "lookup", "x", "--agent", "a"]);
-    assert_exit(&out, 7);
-    assert!(text(&out.stderr).contains("--ring ready"), "{}", text(&out.stderr));
+    assert_stderr(&machine.bruit(&["ring", "lookup", "x", "--agent", "a"]), 7, &["--ring ready"]);
     let joins = |ring: &Value| statuses(ring) == ["joining"];
     machine.until(&["ring", "ls", "--agent", "b"], joins);
-    let out = machine.bruit(&["ring", "lookup", "x", "--agent", "b"]);
-    assert_exit(&out, 6);
-    assert!(text(&out.stderr).contains("1 joining"), "{}", text(&out.stderr));
+    assert_stderr(&machine.bruit(&["ring", "lookup", "x", "--agent", "b"]), 6, &["1 joining"]);
     assert_exit(&machine.bruit(&["ring", "drain", "nobody", "--agent", "b"]), 6);
     let out = machine.bruit(&["agent", "--ring", "ready", "--tag", &format!("zone={}", "z".repeat(129))]);
-    assert_exit(&out, 78);
-    assert!(text(&out.stderr).contains("at most 128"), "{}", text(&out.stderr));
+    assert_stderr(&out, 78, &["at most 128"]);
     assert_exit(&machine.bruit(&["ring", "owners", "x", "-n", "0", "--agent", "b"]), 2);
     assert_eq!(
         machine.json(&["ring", "plan", "--agent", "b"]),
@@ -79,8 +72,7 @@ fn held_slots_outlive_all_processes_until_an_operator_releases_them() {
     drop(others);
     let held = |ring: &Value| ring["version"] == version && (1..3).all(|i| ring["members"][i]["held"] == true);
     sees("a", &held);
-    a.signal("-TERM");
-    a.wait();
+    a.stop("-TERM");
     let (_a, at) = start("a", &["--ring", "ready"]);
     let _new = start("d", &["--ring", "joining", "--join", &at]);
     sees("d", &held);
@@ -98,7 +90,6 @@ fn member_with_different_ring_settings_is_reported() {
     machine.until(&ls, |ring| ring["members"][1]["differs"]["since_ms"].as_u64() > Some(8_000));
     let listed = text(&machine.bruit(&ls).stdout);
     assert!(listed.contains("b has had a different ring for") && listed.contains("use the same setting on both"), "{listed}");
-    a.signal("-TERM");
-    let (_, log) = a.wait();
+    let (_, log) = a.stop("-TERM");
     assert_eq!(log.matches("a member's ring differs from the local ring").count(), 1, "{log}");
 }

@@ -1,7 +1,8 @@
 //! `bruit keys rotate` and `bruit keys ls --cluster`. `bench.rs` has a rotation under load.
 
+use crate::encryption::first_key;
 use crate::http::post;
-use crate::machine::{Agent, Machine, assert_exit, text};
+use crate::machine::{Agent, Machine, assert_exit, assert_stderr, text};
 use crate::{share, wait};
 use serde_json::{Value, json};
 use std::fs;
@@ -86,10 +87,6 @@ impl Cluster {
     }
 }
 
-fn secret(path: &str) -> String {
-    fs::read_to_string(path).unwrap().lines().find(|line| !line.starts_with('#')).unwrap().to_owned()
-}
-
 /// Returns the obstacles of a report as `node reason`, in order.
 fn obstacles(report: &Value) -> Vec<String> {
     let line = |it: &Value| format!("{} {}", it["node"].as_str().unwrap(), it["reason"].as_str().unwrap());
@@ -101,7 +98,7 @@ fn obstacles(report: &Value) -> Vec<String> {
 #[test]
 fn a_rotated_key_survives_restarts_and_can_be_replaced_by_files() {
     let cluster = Cluster::new();
-    let (machine, out, old) = (&cluster.machine, cluster.machine.path("new.key"), secret(&cluster.key_file));
+    let (machine, out, old) = (&cluster.machine, cluster.machine.path("new.key"), first_key(&cluster.key_file));
     let (a, b) = (cluster.start("a"), cluster.start("b"));
     cluster.await_members(&["a", "b"], 2);
     let report = cluster.rotate(&["--agent", "a", "--out", &out]);
@@ -114,9 +111,9 @@ fn a_rotated_key_survives_restarts_and_can_be_replaced_by_files() {
     machine.until(&["keys", "ls", "--cluster", "--agent", "a"], |all| all[1]["keys"] == new && all[1]["rotating_to"].is_null());
     assert_exit(&machine.bruit(&["state", "rm", "bruit.keys", "--agent", "a"]), 7);
 
-    let (rotated, again) = (secret(&out), cluster.rotate_despite("", &["--agent", "a", "--out", &out]).0);
+    let (rotated, again) = (first_key(&out), cluster.rotate_despite("", &["--agent", "a", "--out", &out]).0);
     assert_exit(&again, 1);
-    assert_eq!((secret(&out), cluster.keys("a")), (rotated.clone(), new.clone()), "an existing file starts no rotation");
+    assert_eq!((first_key(&out), cluster.keys("a")), (rotated.clone(), new.clone()), "an existing file starts no rotation");
 
     drop(b);
     let b = cluster.start("b");
@@ -124,7 +121,7 @@ fn a_rotated_key_survives_restarts_and_can_be_replaced_by_files() {
     assert_eq!((cluster.keys("a"), cluster.keys("b")), (new.clone(), new));
 
     let fresh_file = machine.key("fresh.key");
-    let (fresh, fresh_id) = (secret(&fresh_file), cluster.keys_in(&fresh_file)[0].take());
+    let (fresh, fresh_id) = (first_key(&fresh_file), cluster.keys_in(&fresh_file)[0].take());
     for (file, expected) in [
         (format!("{old}\n{fresh}"), json!([report["key"], fresh_id])),
         (format!("{fresh}\n{old}"), json!([fresh_id, report["key"]])),
@@ -140,16 +137,14 @@ fn a_rotated_key_survives_restarts_and_can_be_replaced_by_files() {
     assert_eq!(post(machine, "POST", "/v1/keys/export", &json!({ "key": fresh_id }).to_string()).0, 404);
 
     for agent in [a, b] {
-        agent.signal("-KILL");
-        let log = agent.wait().1;
+        let log = agent.stop("-KILL").1;
         assert!(
             log.contains("the key file lists a retired key") && [&old, &rotated, &fresh].iter().all(|key| !log.contains(*key))
         );
     }
     fs::write(&stored, fs::read_to_string(&stored).unwrap().replace("epoch=1", "epoch=2")).unwrap();
     let damaged = machine.bruit(&["agent", "--bind", "127.0.0.1:0", "--key-file", &out, "--data-dir", &machine.path("b")]);
-    assert_exit(&damaged, 78);
-    assert!(text(&damaged.stderr).contains("keyring: its checksum does not match"), "{damaged:?}");
+    assert_stderr(&damaged, 78, &["keyring: its checksum does not match"]);
 }
 
 #[test]
@@ -197,8 +192,7 @@ fn a_member_that_has_left_blocks_agents_that_do_not_list_it() {
     let cluster = Cluster::new();
     let (machine, a, b) = (&cluster.machine, cluster.start("a"), cluster.start("b"));
     machine.until(&["history", "--agent", "a"], |all| all.as_array().unwrap().iter().any(|entry| entry["node"] == "b"));
-    b.signal("-TERM");
-    b.wait();
+    b.stop("-TERM");
     // On a busy machine, `b` may have given up on recording its leave. This entry is also on disk when the command returns.
     assert_exit(&machine.bruit(&["force-leave", "b", "--force", "--agent", "a"]), 0);
     let c = cluster.start("c");
@@ -207,8 +201,7 @@ fn a_member_that_has_left_blocks_agents_that_do_not_list_it() {
     assert_exit(&stopped, 5);
     assert_eq!(obstacles(&report), ["b left"]);
     for agent in [c, a] {
-        agent.signal("-TERM");
-        agent.wait();
+        agent.stop("-TERM");
     }
     let _agents = [cluster.start("a"), cluster.start("c")];
     cluster.await_members(&["a", "c"], 2);
@@ -240,8 +233,7 @@ fn a_late_member_learns_the_retired_ids_and_a_dropped_primary_key_is_logged() {
 
     fs::rename(machine.key("unrelated.key"), &cluster.key_file).unwrap();
     let b = cluster.start("b");
-    b.signal("-KILL");
-    assert!(b.wait().1.contains("replaces the stored primary key"));
+    assert!(b.stop("-KILL").1.contains("replaces the stored primary key"));
 }
 
 #[test]

@@ -1,12 +1,11 @@
 //! `bruit members --rtt`.
 
-use crate::machine::{Machine, assert_exit, start_three, text};
+use crate::machine::{assert_exit, start_three, text};
 use serde_json::{Value, json};
 
 #[test]
 fn members_have_round_trips_with_their_age() {
-    let machine = Machine::new();
-    let [_a, _b, c] = start_three(&machine);
+    let (machine, [_a, _b, c]) = start_three(&[]);
     let has_sample = |member: &Value| member["rtt"]["us"].as_u64().is_some_and(|us| us > 0) && member["rtt"]["age_ms"].is_u64();
     let all = machine.until(&["members", "--rtt", "--agent", "a"], |all| has_sample(&all[1]) && has_sample(&all[2]));
     assert_eq!(all[0]["rtt"], json!({ "us": null, "age_ms": null }), "the agent itself");

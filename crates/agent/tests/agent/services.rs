@@ -6,15 +6,16 @@ mod prometheus;
 mod server;
 
 use crate::http::{get, post};
-use crate::machine::{Agent, Machine, assert_exit, text};
+use crate::machine::{Agent, Machine, assert_exit, start_one, text};
 use crate::share;
+use crate::wait::poll;
 use serde_json::Value;
 use server::Server;
 
 /// Runs a command line whose arguments are separated by spaces, and returns what it printed.
 #[track_caller]
 fn run(machine: &Machine, line: &str, code: i32) -> String {
-    let out = machine.bruit(&line.split(' ').collect::<Vec<_>>());
+    let out = machine.run(line);
     assert_exit(&out, code);
     text(&out.stdout) + &text(&out.stderr)
 }
@@ -33,10 +34,7 @@ fn statuses(machine: &Machine, service: &str) -> String {
 
 #[track_caller]
 fn wait_for(machine: &Machine, service: &str, expected: &str) {
-    let deadline = crate::wait::Deadline::new();
-    while statuses(machine, service) != expected {
-        deadline.pause(format_args!("{service} is {:?}, not {expected:?}", statuses(machine, service)));
-    }
+    poll(format_args!("{service} is {expected:?}"), || statuses(machine, service), |found| found == expected);
 }
 
 /// Starts the agent `a` with these settings and a data directory.
@@ -46,7 +44,7 @@ fn start(machine: &Machine, settings: &str) -> Agent {
 }
 
 fn configure(machine: &Machine, settings: &str) {
-    std::fs::write(machine.path("bruit.toml"), format!("log = 'info'\n{settings}")).expect("a file");
+    machine.write("bruit.toml", format!("log = 'info'\n{settings}"));
 }
 
 #[test]
@@ -150,8 +148,7 @@ fn settings_are_validated_and_shown_as_a_valid_file() {
 
 #[test]
 fn partial_membership_refuses_services() {
-    let machine = Machine::new();
-    let _agent = machine.start("a", &["--membership", "partial"]);
+    let (machine, _agent) = start_one(&["--membership", "partial"]);
     for line in ["service ls", "service add web --port 80", "wait --service web"] {
         assert!(run(&machine, line, 7).contains("membership"), "{line}");
     }

@@ -1,18 +1,14 @@
 //! Sources and precedence of settings, and errors for invalid ones.
 
-use crate::machine::{Machine, assert_exit, text};
+use crate::machine::{Machine, assert_exit, assert_stderr, text};
 
 #[test]
 fn all_invalid_settings_are_reported_at_once() {
     let machine = Machine::new();
-    let file = machine.0.join("bruit.toml");
-    std::fs::write(&file, "nodee = \"a\"\nprofile = \"lann\"\nbind = \"0.0.0.0:7946\"\n").expect("a file");
-    let config = file.to_str().expect("UTF-8");
-    for command in [&["agent", "-c", config][..], &["config", "validate", "-c", config], &["config", "show", "-c", config]] {
+    let file = machine.write("bruit.toml", "nodee = \"a\"\nprofile = \"lann\"\nbind = \"0.0.0.0:7946\"\n");
+    for command in [&["agent", "-c", &file][..], &["config", "validate", "-c", &file], &["config", "show", "-c", &file]] {
         let out = machine.command(command).env("BRUIT_LEAVE_WITHIN", "soon").output().expect("the command runs");
-        assert_exit(&out, 78);
-        let output = text(&out.stderr);
-        for part in [
+        let parts = [
             "bruit.toml:1:1",
             "did you mean `node`?",
             "^^^^^",
@@ -22,39 +18,29 @@ fn all_invalid_settings_are_reported_at_once() {
             "bruit keys generate",
             "--encrypt off",
             "4 errors",
-        ] {
-            assert!(output.contains(part), "{part}: {output}");
-        }
+        ];
+        assert_stderr(&out, 78, &parts);
     }
 }
 
 #[test]
 fn non_loopback_bind_requires_key_or_encrypt_off() {
     let machine = Machine::new();
-    let out = machine.bruit(&["agent", "--bind", "0.0.0.0:0"]);
-    assert_exit(&out, 78);
-    let output = text(&out.stderr);
-    assert!(
-        output.contains("bruit keys generate") && output.contains("--key-file") && output.contains("--encrypt off"),
-        "{output}"
-    );
+    assert_stderr(&machine.bruit(&["agent", "--bind", "0.0.0.0:0"]), 78, &["bruit keys generate", "--key-file", "--encrypt off"]);
     assert_exit(&machine.bruit(&["config", "validate", "--bind", "0.0.0.0:0", "--encrypt", "off"]), 0);
     assert_exit(&machine.bruit(&["config", "validate", "--encrypt", "require"]), 78);
     let key = machine.key("cluster.key");
     assert_exit(&machine.bruit(&["config", "validate", "--bind", "0.0.0.0:0", "--key-file", &key]), 0);
     let missing = machine.bruit(&["config", "validate", "--bind", "0.0.0.0:0", "--key-file", "/no/such/file"]);
-    assert_exit(&missing, 78);
-    assert!(text(&missing.stderr).contains("/no/such/file") && text(&missing.stderr).contains("1 error"));
+    assert_stderr(&missing, 78, &["/no/such/file", "1 error"]);
 }
 
 #[test]
 fn flags_override_environment_which_overrides_file() {
     let machine = Machine::new();
-    let file = machine.0.join("bruit.toml");
-    std::fs::write(&file, "node = \"file\"\nprofile = \"wan\"\nlabel = \"blue\"\n[tags]\nrole = \"web\"\nzone = \"a\"\n")
-        .expect("a file");
-    let config = file.to_str().expect("UTF-8");
-    let args = ["config", "show", "--origin", "-c", config, "--node", "flag", "--tag", "zone=b"];
+    let file = machine
+        .write("bruit.toml", "node = \"file\"\nprofile = \"wan\"\nlabel = \"blue\"\n[tags]\nrole = \"web\"\nzone = \"a\"\n");
+    let args = ["config", "show", "--origin", "-c", &file, "--node", "flag", "--tag", "zone=b"];
     let out = machine.command(&args).env("BRUIT_NODE", "env").env("BRUIT_PROFILE", "local").output().expect("the command runs");
     assert_exit(&out, 0);
     let output = text(&out.stdout);
@@ -66,9 +52,8 @@ fn flags_override_environment_which_overrides_file() {
     assert!(line("log = \"info\"").ends_with("# default"));
     assert!(line("\"role\" = \"web\"").ends_with("bruit.toml:4"));
     assert!(line("\"zone\" = \"b\"").ends_with("# --tag"));
-    let shown = machine.0.join("shown.toml");
-    std::fs::write(&shown, &output).expect("a file");
-    assert_exit(&machine.bruit(&["config", "validate", "-c", shown.to_str().expect("UTF-8")]), 0);
+    let shown = machine.write("shown.toml", &output);
+    assert_exit(&machine.bruit(&["config", "validate", "-c", &shown]), 0);
 }
 
 #[test]
@@ -95,8 +80,7 @@ fn state_table_and_schemas_are_parsed_and_validated() {
         "schema": { "load": load, "bucket/mode": { "type": "enum", "values": ["on", "off"] } },
     });
     assert_eq!(output["state"], expected);
-    let copy = machine.path("again.toml");
-    std::fs::write(&copy, show("text")).expect("a file");
+    let copy = machine.write("again.toml", show("text"));
     let read: serde_json::Value = machine.json(&["config", "show", "-c", &copy]);
     assert_eq!(read["state"], expected, "the output of `config show` must round-trip");
     for (invalid, part) in [
@@ -108,18 +92,14 @@ fn state_table_and_schemas_are_parsed_and_validated() {
         ("detectr = \"phi\"", "did you mean `state.detector`?"),
     ] {
         std::fs::write(&file, format!("[state]\n{invalid}\n")).expect("a file");
-        let out = machine.bruit(&["config", "validate", "-c", &file]);
-        assert_exit(&out, 78);
-        let output = text(&out.stderr);
-        assert!(output.contains(part) && output.contains("bruit.toml:2:"), "{invalid}: {output}");
+        assert_stderr(&machine.bruit(&["config", "validate", "-c", &file]), 78, &[part, "bruit.toml:2:"]);
     }
 }
 
 #[test]
 fn config_show_prints_settings_of_running_agent() {
     let machine = Machine::new();
-    let file = machine.path("bruit.toml");
-    std::fs::write(&file, "label = \"blue\"\n[tags]\nvalue = \"1\"\norigin = \"x\"\n").expect("a file");
+    let file = machine.write("bruit.toml", "label = \"blue\"\n[tags]\nvalue = \"1\"\norigin = \"x\"\n");
     let (_a, _) = machine.start("a", &["-c", &file, "--join", "127.0.0.1"]);
     let out = machine.bruit(&["config", "show", "--agent", "a", "--origin"]);
     assert_exit(&out, 0);
@@ -142,9 +122,7 @@ fn config_show_prints_settings_of_running_agent() {
 
 #[test]
 fn config_validate_warns_that_agent_flag_is_ignored() {
-    let out = Machine::new().bruit(&["config", "validate", "--agent", "a"]);
-    assert_exit(&out, 0);
-    assert!(text(&out.stderr).contains("not those of agent a"));
+    assert_stderr(&Machine::new().bruit(&["config", "validate", "--agent", "a"]), 0, &["not those of agent a"]);
 }
 
 #[test]
@@ -156,8 +134,7 @@ fn the_remedy_for_a_key_file_fits_the_cause() {
         text(&out.stderr)
     };
     assert!(output(&machine.path("none")).contains("bruit keys generate"));
-    let bad = machine.path("bad");
-    std::fs::write(&bad, "no key\n").expect("a file");
+    let bad = machine.write("bad", "no key\n");
     assert!(output(&bad).contains("line 1") && !output(&bad).contains("generate"), "{}", output(&bad));
 }
 
@@ -165,8 +142,7 @@ fn the_remedy_for_a_key_file_fits_the_cause() {
 #[test]
 fn only_the_effective_key_file_is_read() {
     let machine = Machine::new();
-    let file = machine.path("bruit.toml");
-    std::fs::write(&file, "key_file = \"/no/such/file\"\n").expect("a file");
+    let file = machine.write("bruit.toml", "key_file = \"/no/such/file\"\n");
     assert_exit(&machine.bruit(&["config", "validate", "-c", &file]), 78);
     assert_exit(&machine.bruit(&["config", "validate", "-c", &file, "--key-file", &machine.key("key")]), 0);
 }

@@ -1,6 +1,6 @@
 //! Signals during a graceful leave, the leave timeout, and reporting of unresponsive members.
 
-use crate::machine::{Machine, assert_exit, start_three, start_three_with, text};
+use crate::machine::{Machine, assert_exit, start_three, text};
 use crate::wait;
 
 /// In this profile a leave that no peer acknowledges takes six seconds, which leaves time for more signals.
@@ -8,8 +8,7 @@ const SLOW_LEAVE: [&str; 2] = ["--profile", "wan"];
 
 #[test]
 fn second_signal_does_not_abort_leave() {
-    let machine = Machine::new();
-    let [a, b, c] = start_three_with(&machine, &SLOW_LEAVE);
+    let (machine, [a, b, c]) = start_three(&SLOW_LEAVE);
     // Pause the peers, so that the leave is not acknowledged and takes long.
     b.signal("-STOP");
     c.signal("-STOP");
@@ -17,24 +16,21 @@ fn second_signal_does_not_abort_leave() {
     machine.until(&["info", "--agent", "a"], |info| info["phase"] == "leaving");
     let set_tag = || machine.bruit(&["tags", "--set", "late=yes", "--agent", "a"]).status.code();
     wait::until("a leaving agent refuses changes", || set_tag() == Some(7));
-    a.signal("-INT");
-    let (status, log) = a.wait();
+    let (status, log) = a.stop("-INT");
     assert_eq!(status.code(), Some(0), "{log}");
     assert!(log.contains("already leaving") && log.contains("left"), "{log}");
 }
 
 #[test]
 fn third_signal_forces_exit() {
-    let machine = Machine::new();
-    let [a, b, c] = start_three_with(&machine, &SLOW_LEAVE);
+    let (machine, [a, b, c]) = start_three(&SLOW_LEAVE);
     b.signal("-STOP");
     c.signal("-STOP");
     // Wait after the first signal, because pending signals of the same kind are merged into one.
     a.signal("-TERM");
     machine.until(&["info", "--agent", "a"], |info| info["phase"] == "leaving");
     a.signal("-INT");
-    a.signal("-TERM");
-    let (status, log) = a.wait();
+    let (status, log) = a.stop("-TERM");
     // The kernel may deliver the last two in either order; both are counted.
     assert_eq!(status.code(), Some(1), "{log}");
     assert!(log.contains("forcing an immediate exit") && !log.lines().any(|line| line.ends_with(" left")), "{log}");
@@ -45,18 +41,15 @@ fn unacknowledged_leave_times_out() {
     let machine = Machine::new();
     let (a, at) = machine.start("a", &["--leave-within", "300ms", "--profile", "wan"]);
     let (b, _) = machine.start("b", &["--join", &at]);
-    machine.until(&["members", "--agent", "a"], |all| crate::machine::count_alive(all) == 2);
+    machine.wait_for_members(&["a"], 2);
     b.signal("-STOP");
-    a.signal("-TERM");
-    let (status, log) = a.wait();
-    assert_eq!(status.code(), Some(0), "{log}");
+    let log = a.terminate();
     assert!(log.lines().any(|line| line.contains("not acknowledged in time") && line.contains("300ms")), "{log}");
 }
 
 #[test]
 fn reachability_lists_unresponsive_members() {
-    let machine = Machine::new();
-    let [_a, b, _c] = start_three(&machine);
+    let (machine, [_a, b, _c]) = start_three(&[]);
     assert_exit(&machine.bruit(&["ping", "b", "--agent", "a"]), 0);
     assert_exit(&machine.bruit(&["reachability", "--agent", "a"]), 0);
     b.signal("-STOP");

@@ -1,9 +1,8 @@
 //! Snapshots of the output and exit code of each command, as text and as JSON.
 
-use crate::machine::{Machine, count_alive, text};
+use crate::machine::{Machine, text};
+use crate::metrics::wait_for_metrics;
 use crate::wait;
-use std::io::{BufRead, BufReader};
-use std::process::Stdio;
 
 /// A machine whose agent `a` receives the commands, and the transcript so far.
 struct Session {
@@ -74,13 +73,10 @@ fn regex(machine: &Machine) -> String {
 #[test]
 fn every_command_in_every_format() {
     let machine = Machine::new();
-    let file = machine.0.join("bruit.toml");
-    let config = file.to_str().expect("UTF-8").to_owned();
-    std::fs::write(&file, "log = \"info\"\n[tags]\nrole = \"db\"\n").expect("a file");
-    let (_a, at) = machine.start("a", &["-c", &config]);
+    let file = machine.write("bruit.toml", "log = \"info\"\n[tags]\nrole = \"db\"\n");
+    let (_a, at) = machine.start("a", &["-c", &file]);
     let (_b, other) = machine.start("b", &["--join", &at, "--tag", "role=web"]);
-    machine.until(&["members", "--agent", "a"], |all| count_alive(all) == 2);
-    machine.until(&["members", "--agent", "b"], |all| count_alive(all) == 2);
+    machine.wait_for_members(&["a", "b"], 2);
     machine.until(&["history", "--agent", "a"], |all| all.as_array().is_some_and(|all| all.len() == 1));
     wait::until("all members answer", || machine.bruit(&["agg", "ls", "--agent", "a"]).status.success());
     machine.until(&["kv", "status", "--agent", "a"], |status| status["members"] == serde_json::json!(["b"]));
@@ -146,14 +142,14 @@ fn every_command_in_every_format() {
         &["log", "debug"],
         &["log", "loud"],
         &["reload"],
-        &["config", "validate", "-c", &config],
-        &["config", "show", "--origin", "-c", &config],
+        &["config", "validate", "-c", &file],
+        &["config", "show", "--origin", "-c", &file],
         &["version"],
     ] {
         session.run_in_all_formats(args);
     }
     std::fs::write(&file, "logg = \"info\"\nbind = \"here\"\nleave_within = \"soon\"\n").expect("a file");
-    session.run_in_all_formats(&["config", "validate", "-c", &config]);
+    session.run_in_all_formats(&["config", "validate", "-c", &file]);
     session.run_in_all_formats(&["reload"]);
     session.run(&["leave", "-o", "json"]);
     session.run(&["info"]);
@@ -164,14 +160,8 @@ fn every_command_in_every_format() {
 fn monitor_output() {
     let machine = Machine::new();
     let (_a, at) = machine.start("a", &[]);
-    let open = |format| {
-        let mut monitor =
-            machine.command(&["monitor", "--agent", "a", "-o", format]).stdout(Stdio::piped()).spawn().expect("the command runs");
-        let lines = BufReader::new(monitor.stdout.take().expect("piped")).lines();
-        (monitor, lines)
-    };
-    let monitors = ["text", "json", "jsonl"].map(open);
-    wait::until("the streams are open", || crate::http::get(&machine, "/metrics").1.contains("bruit_control_streams 3\n"));
+    let monitors = ["text", "json", "jsonl"].map(|format| machine.follow(&["monitor", "--agent", "a", "-o", format]));
+    wait_for_metrics(&machine, &["bruit_control_streams 3"]);
     let (b, _) = machine.start("b", &["--join", &at, "--tag", "role=web"]);
     machine.wait_for_status("a", "b", "alive");
     let sent = machine.bruit(&["event", "deploy", "v2\u{1b}[2J", "--agent", "a"]);
@@ -179,9 +169,8 @@ fn monitor_output() {
     drop(b);
     machine.wait_for_status("a", "b", "dead");
     let mut transcript = String::new();
-    for (mut monitor, lines) in monitors {
-        for line in lines {
-            let line = line.expect("UTF-8 text");
+    for monitor in monitors {
+        for line in monitor {
             // The order of infection updates and protocol advertisements depends on which node responds first.
             if ["infection", "aggregate", "kv"].iter().any(|word| line.contains(word)) {
                 continue;
@@ -192,8 +181,6 @@ fn monitor_output() {
             }
         }
         transcript += "\n";
-        monitor.kill().expect("the process is killed");
-        monitor.wait().expect("the process exits");
     }
     settings(&machine).bind(|| insta::assert_snapshot!("monitor", transcript));
 }

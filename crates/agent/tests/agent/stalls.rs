@@ -1,8 +1,9 @@
 //! Stalled counterparts must not block the agent or a command: a log reader, the service manager, or a hung agent.
 
-use crate::http::{get, post};
+use crate::http::post;
 use crate::machine::{Agent, Machine, assert_exit, text};
-use crate::wait::{self, Deadline};
+use crate::metrics::metric;
+use crate::wait::{self, poll};
 use std::io::{BufRead, BufReader};
 use std::os::unix::net::UnixDatagram;
 use std::process::Output;
@@ -20,20 +21,14 @@ fn log_lines(machine: &Machine, lines: usize) {
     (0..lines).for_each(|_| assert_eq!(post(machine, "POST", &path, "{}").0, 404));
 }
 
-fn dropped(machine: &Machine) -> u64 {
-    let (_, page) = get(machine, "/metrics");
-    let line = page.lines().find_map(|line| line.strip_prefix("bruit_log_dropped_total "));
-    line.and_then(|n| n.parse().ok()).unwrap_or_else(|| panic!("{page}"))
-}
-
 #[test]
 fn blocked_stderr_drops_log_lines_and_reports_the_gap() {
     let machine = Machine::new();
     let mut agent = start_with_blocked_stderr(&machine);
     log_lines(&machine, 20);
-    assert_eq!(dropped(&machine), 0, "80 KiB fit into the 320 KiB of buffers");
+    assert_eq!(metric(&machine, "bruit_log_dropped_total"), 0, "80 KiB fit into the 320 KiB of buffers");
     log_lines(&machine, 100);
-    let missing = dropped(&machine);
+    let missing = metric(&machine, "bruit_log_dropped_total");
     assert!((1..100).contains(&missing), "{missing}");
     let mut log = BufReader::new(agent.child.stderr.take().expect("piped")).lines().map_while(Result::ok);
     let read: Vec<String> = log.by_ref().take_while(|line| !line.contains("log lines dropped")).collect();
@@ -50,14 +45,8 @@ fn agent_with_blocked_stderr_exits_on_sigterm() {
     let mut agent = start_with_blocked_stderr(&machine);
     log_lines(&machine, 120);
     agent.signal("-TERM");
-    let deadline = Deadline::new();
-    let status = loop {
-        if let Some(status) = agent.child.try_wait().expect("a child") {
-            break status;
-        }
-        deadline.pause("the agent does not exit");
-    };
-    assert_eq!(status.code(), Some(0));
+    let status = poll("the agent exits", || agent.child.try_wait().expect("a child"), Option::is_some);
+    assert_eq!(status.and_then(|status| status.code()), Some(0));
 }
 
 #[test]

@@ -1,24 +1,20 @@
 //! Endpoint state: replication, removal, schemas and namespace resets.
 
-use crate::http::get;
-use crate::machine::{Agent, Machine, assert_exit, count_alive, start_three, text, user_values};
+use crate::machine::{Agent, Machine, assert_exit, assert_stderr, start_three, text, user_values};
+use crate::metrics::wait_for_metrics;
 use crate::wait;
 use serde_json::Value;
-use std::io::{BufRead, BufReader};
-use std::process::{Output, Stdio};
+use std::process::Output;
 
 #[test]
 fn value_set_on_one_agent_is_visible_on_all() {
-    let machine = Machine::new();
-    let _agents = start_three(&machine);
-    let mut watch =
-        machine.command(&["state", "watch", "--agent", "a"]).stdout(Stdio::piped()).spawn().expect("the command runs");
-    let mut lines = BufReader::new(watch.stdout.take().expect("piped")).lines().map(|line| line.expect("UTF-8 text"));
-    wait::until("the streams are open", || crate::http::get(&machine, "/metrics").1.contains("bruit_control_streams 1\n"));
+    let (machine, _agents) = start_three(&[]);
+    let mut watch = machine.follow(&["state", "watch", "--agent", "a"]);
+    wait_for_metrics(&machine, &["bruit_control_streams 1"]);
     assert_exit(&machine.bruit(&["state", "set", "load", "0.7", "--agent", "a"]), 0);
-    while lines.next().expect("the watch stays open") != "state a load=0.7" {}
+    watch.wait_for_line("state a load=0.7");
     assert_exit(&machine.bruit(&["state", "set", "bucket/n_val", "3", "--agent", "b"]), 0);
-    while lines.next().expect("the watch stays open") != "state bucket/n_val=3 by b" {}
+    watch.wait_for_line("state bucket/n_val=3 by b");
     for name in ["a", "b", "c"] {
         let of_a = |all: &Value| has_only_value(all, "0.7");
         machine.until(&["state", "ls", "a", "--agent", name], of_a);
@@ -29,18 +25,13 @@ fn value_set_on_one_agent_is_visible_on_all() {
         assert_eq!(text(&machine.bruit(&["state", "get", "bucket/n_val", "--agent", name]).stdout), "3\n");
     }
     assert_exit(&machine.bruit(&["state", "get", "load", "--agent", "b"]), 6);
-    watch.kill().expect("the process is killed");
-    watch.wait().expect("the process exits");
 }
 
 /// Removals reach all agents. Any agent can remove a shared key, and no writer's older value reappears.
 #[test]
 fn removed_key_disappears_on_all_agents() {
-    let machine = Machine::new();
-    let _agents = start_three(&machine);
-    let mut watch =
-        machine.command(&["state", "watch", "--agent", "c"]).stdout(Stdio::piped()).spawn().expect("the command runs");
-    let mut lines = BufReader::new(watch.stdout.take().expect("piped")).lines().map(|line| line.expect("UTF-8 text"));
+    let (machine, _agents) = start_three(&[]);
+    let mut watch = machine.follow(&["state", "watch", "--agent", "c"]);
     assert_exit(&machine.bruit(&["state", "set", "load", "-5", "--agent", "a"]), 0);
     assert_exit(&machine.bruit(&["state", "set", "zone", "x", "--agent", "a"]), 0);
     assert_exit(&machine.bruit(&["state", "set", "bucket/w", "1", "--agent", "a"]), 0);
@@ -54,9 +45,7 @@ fn removed_key_disappears_on_all_agents() {
     // A missing key does not prevent the removal of the other keys.
     assert_exit(&machine.bruit(&["state", "rm", "nothing", "load", "--agent", "a"]), 6);
     machine.until(&["state", "ls", "a", "--agent", "c"], |all| user_values(&all[0]).len() == 1);
-    while lines.next().expect("the watch stays open") != "state a load removed" {}
-    watch.kill().expect("the process is killed");
-    watch.wait().expect("the process exits");
+    watch.wait_for_line("state a load removed");
 }
 
 /// A node that joins after dissemination has ended receives the state through an exchange.
@@ -81,13 +70,10 @@ const MODE: &str = "[state.schema.\"bucket/mode\"]\ntype = \"enum\"\nvalues = [\
 
 /// Starts the agent `a` with `schemas` and the agent `b` without any.
 fn start_with_schemas(machine: &Machine, schemas: &str) -> (Agent, Agent) {
-    let config = machine.path("bruit.toml");
-    std::fs::write(&config, schemas).expect("a file");
+    let config = machine.write("bruit.toml", schemas);
     let (a, at) = machine.start("a", &["-c", &config]);
     let (b, _) = machine.start("b", &["--join", &at]);
-    for name in ["a", "b"] {
-        machine.until(&["members", "--agent", name], |all| count_alive(all) == 2);
-    }
+    machine.wait_for_members(&["a", "b"], 2);
     (a, b)
 }
 
@@ -96,26 +82,18 @@ fn has_only_value(all: &Value, value: &str) -> bool {
     matches!(user_values(&all[0])[..], [entry] if entry["value"] == value)
 }
 
-/// Waits until the metrics of `a` contain `line`.
-fn until_metric(machine: &Machine, line: &str) {
-    wait::until(line, || get(machine, "/metrics").1.contains(&format!("\n{line}\n")));
-}
-
 /// A value that violates a schema never reaches the state of a node that has the schema.
 #[test]
 fn invalid_value_is_rejected_locally_and_dropped_on_receipt() {
     let machine = Machine::new();
     let _agents = start_with_schemas(&machine, LOAD);
-    let out = machine.bruit(&["state", "set", "load", "9e99", "--agent", "a"]);
-    assert_exit(&out, 7);
-    let output = text(&out.stderr);
-    assert!(["load", "9e99", "0 to 100"].iter().all(|part| output.contains(part)), "{output}");
+    assert_stderr(&machine.bruit(&["state", "set", "load", "9e99", "--agent", "a"]), 7, &["load", "9e99", "0 to 100"]);
     assert_exit(&machine.bruit(&["state", "get", "load", "--agent", "a"]), 6);
     // A node without the schema accepts the value, but a node with the schema drops it.
     assert_exit(&machine.bruit(&["state", "set", "load", "50", "--agent", "b"]), 0);
     machine.until(&["state", "ls", "b", "--agent", "a"], |all| has_only_value(all, "50"));
     assert_exit(&machine.bruit(&["state", "set", "load", "9e99", "--agent", "b"]), 0);
-    until_metric(&machine, "bruit_state_refused_total{node=\"b\",key=\"load\"} 1");
+    wait_for_metrics(&machine, &["bruit_state_refused_total{node=\"b\",key=\"load\"} 1"]);
     let held = machine.json(&["state", "ls", "b", "--agent", "a"]);
     assert!(has_only_value(&held, "50"), "{held}");
     assert_exit(&machine.bruit(&["state", "set", "load", "60", "--agent", "b"]), 0);
@@ -133,14 +111,14 @@ fn a_namespace_is_rebuilt_from_peers() {
         assert_exit(&machine.bruit(&["state", "set", key, value, "--agent", "b"]), 0);
     }
     machine.until(&["state", "ls", "b", "--agent", "a"], |all| user_values(&all[0]).len() == 3);
-    std::fs::write(machine.path("bruit.toml"), MODE).expect("a file");
+    machine.write("bruit.toml", MODE);
     let reloaded = machine.json(&["reload", "--agent", "a"]);
     assert_eq!(reloaded["changed"][0], "state.schema", "{reloaded}");
     let done = machine.json(&["state", "reset", "bucket", "--from-peers", "--agent", "a"]);
     assert_eq!((&done["writers"], &done["keys_before"], &done["keys"]), (&1.into(), &3.into(), &2.into()), "{done}");
     assert_exit(&machine.bruit(&["state", "get", "bucket/mode", "--agent", "a"]), 6);
     assert_eq!(text(&machine.bruit(&["state", "get", "bucket/n_val", "--agent", "a"]).stdout), "3\n");
-    until_metric(&machine, "bruit_state_refused_total{node=\"b\",key=\"bucket/mode\"} 1");
+    wait_for_metrics(&machine, &["bruit_state_refused_total{node=\"b\",key=\"bucket/mode\"} 1"]);
     let output = text(&machine.bruit(&["state", "reset", "bucket", "--from-peers", "--agent", "a"]).stdout);
     assert!(output.starts_with("rebuilt bucket: 2 keys from 1 writers in "), "{output}");
 }

@@ -5,7 +5,7 @@
 use crate::http::get;
 use crate::kv::{wait_for_absence, wait_for_value};
 use crate::kv_faults::Disk;
-use crate::machine::{Agent, Machine, assert_exit, skipped, text};
+use crate::machine::{Agent, Machine, assert_exit, assert_stderr, skipped, text};
 use crate::wait::until;
 use std::fs::{self, File};
 use std::io::Write;
@@ -19,19 +19,10 @@ fn rows(machine: &Machine, keys: usize, size: usize) -> String {
     path
 }
 
-/// Returns a field of the agent's `/proc/PID/status`, in KiB.
-fn memory(agent: &Agent, field: &str) -> f64 {
-    let status = fs::read_to_string(format!("/proc/{}/status", agent.child.id())).unwrap();
-    status.lines().find_map(|line| line.strip_prefix(field)?.trim_end_matches("kB").trim().parse().ok()).unwrap()
-}
-
 #[test]
 fn deleting_some_keys_frees_a_disk_without_one_free_byte() {
     let machine = Machine::new();
-    let disk = match Disk::new(machine.path("disk")) {
-        Ok(disk) => disk,
-        Err(why) => return skipped("a full disk", &why),
-    };
+    let Some(disk) = Disk::mount(&machine) else { return };
     let args = ["--data-dir", &format!("{}/data", disk.0)];
     let (agent, _) = machine.start("a", &args);
     let value = "x".repeat(100_000);
@@ -61,13 +52,13 @@ fn a_restart_needs_no_more_memory_than_the_running_agent() {
     let (agent, _) = machine.start("a", &args);
     let rows = rows(&machine, 3_000, 20_000);
     assert_exit(&machine.bruit(&["kv", "import", &rows]), 0);
-    let running = memory(&agent, "VmRSS:");
+    let running = agent.memory_kib("VmRSS") as f64;
     // Obsolete records must not cost memory either.
     assert_exit(&machine.bruit(&["kv", "import", &rows]), 0);
     drop(agent);
     let (agent, _) = machine.start("a", &args);
     assert_eq!(machine.json(&["kv", "status"])["keys"], 3_000);
-    let peak = memory(&agent, "VmHWM:");
+    let peak = agent.memory_kib("VmHWM") as f64;
     assert!(peak < 1.15 * running, "{peak} KiB at the start, {running} KiB while running");
 }
 
@@ -84,9 +75,7 @@ fn probes_are_answered_while_the_log_loads() {
     assert_eq!(get(&machine, "/livez"), (200, "ok\n".into()));
     let (status, problem) = get(&machine, "/readyz");
     assert!(status == 503 && problem.contains("has not loaded its data directory"), "{status} {problem}");
-    let health = machine.bruit(&["health"]);
-    assert_exit(&health, 1);
-    assert!(text(&health.stderr).contains("the agent is starting"), "{}", text(&health.stderr));
+    assert_stderr(&machine.bruit(&["health"]), 1, &["the agent is starting"]);
     // A pipe cannot be read as a log, so the start fails.
     drop(File::options().write(true).open(&log).unwrap());
     assert_eq!(agent.wait().0.code(), Some(1));
@@ -109,8 +98,7 @@ fn a_limit_that_no_machine_can_hold_is_reported() {
 #[test]
 fn writes_are_refused_before_memory_runs_out() {
     let machine = Machine::new();
-    let meminfo = machine.path("meminfo");
-    fs::write(&meminfo, "MemTotal: 65536 kB\nMemAvailable: 65536 kB\n").unwrap();
+    let meminfo = machine.write("meminfo", "MemTotal: 65536 kB\nMemAvailable: 65536 kB\n");
     let confined = |program: &[&str]| {
         let mut command = Command::new("unshare");
         command.args(["-m", "sh", "-c", "mount --bind \"$0\" /proc/meminfo && exec \"$@\"", &meminfo]).args(program);
@@ -192,8 +180,7 @@ fn records_that_compaction_finds_damaged_are_written_again_from_memory() {
     let is_marked =
         || fs::read(&log).unwrap().windows(4).rfind(|change| change[..3] == [2, 8, b'd']).is_some_and(|change| change[3] != 0);
     until("the marker is deleted", || is_replaced() && !is_marked());
-    agent.signal("-TERM");
-    let logged = agent.wait().1;
+    let logged = agent.stop("-TERM").1;
     assert!(logged.contains("compaction found damaged records"), "{logged}");
     let _agent = machine.start("a", &args);
     wait_for_value(&machine, "a", "limit", b"new");

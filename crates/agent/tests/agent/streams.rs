@@ -1,8 +1,8 @@
 //! `/v1/stream`, and slow or idle clients.
 
 use crate::http::connect;
-use crate::machine::{Machine, assert_exit};
-use crate::wait;
+use crate::machine::{Machine, assert_exit, start_one};
+use crate::metrics::wait_for_metrics;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::io::{BufRead, BufReader, Lines, Write};
 use std::os::unix::net::UnixStream;
@@ -33,8 +33,7 @@ pub(crate) fn open(machine: &Machine, headers: &str) -> Lines<BufReader<UnixStre
 
 #[test]
 fn stream_resumes_after_last_event_id_and_reports_gaps() {
-    let machine = Machine::new();
-    let (_a, _) = machine.start("a", &[]);
+    let (machine, _a) = start_one(&[]);
     let mut first = open(&machine, "");
     for i in 0..3 {
         assert_exit(&machine.bruit(&["event", &format!("e{i}")]), 0);
@@ -51,8 +50,7 @@ fn stream_resumes_after_last_event_id_and_reports_gaps() {
 /// The initial id lets a client resume without loss if its connection breaks before the first event.
 #[test]
 fn a_stream_begins_with_an_id() {
-    let machine = Machine::new();
-    let (_a, _) = machine.start("a", &[]);
+    let (machine, _a) = start_one(&[]);
     let first_block = block(&mut open(&machine, ""));
     let id = first_block[0].strip_prefix("id:").map(str::trim).expect("an id");
     assert_eq!(first_block.len(), 1, "nothing is dispatched: {first_block:?}");
@@ -78,20 +76,12 @@ fn subscribe(machine: &Machine) -> UnixStream {
     stream
 }
 
-/// Returns the resident memory of a process, in KiB.
-fn resident(process: u32) -> u64 {
-    let status = std::fs::read_to_string(format!("/proc/{process}/status")).expect("procfs");
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).expect("a VmRSS line");
-    line.trim().trim_end_matches(" kB").parse().expect("a number")
-}
-
 /// Half of a thousand subscribers never read. Each event is 600 bytes, so 300 events overflow a socket's kernel buffer.
 #[test]
 fn stalled_subscribers_do_not_block_others() {
     const EVENTS: usize = 300;
     raise_descriptors();
-    let machine = Machine::new();
-    let (a, _) = machine.start("a", &[]);
+    let (machine, a) = start_one(&[]);
     let stalled: Vec<UnixStream> = (0..500).map(|_| subscribe(&machine)).collect();
     let readers: Vec<_> = (0..5)
         .map(|_| {
@@ -106,7 +96,7 @@ fn stalled_subscribers_do_not_block_others() {
             })
         })
         .collect();
-    wait::until("the streams are open", || crate::http::get(&machine, "/metrics").1.contains("bruit_control_streams 1000\n"));
+    wait_for_metrics(&machine, &["bruit_control_streams 1000"]);
     let payload = "x".repeat(500);
     for i in 0..EVENTS {
         let body = format!("{{\"name\":\"e{i}\",\"payload\":\"{payload}\"}}");
@@ -121,15 +111,14 @@ fn stalled_subscribers_do_not_block_others() {
     readers.into_iter().for_each(|reader| reader.join().expect("every reader receives the last event"));
     assert_eq!(machine.health(&[])["checks"]["connected"], true);
     // The bound allows 16 KiB of read and write buffer per connection, plus the memory of the tasks.
-    assert!(resident(a.child.id()) < 96 << 10, "{} KiB", resident(a.child.id()));
+    assert!(a.memory_kib("VmRSS") < 96 << 10, "{} KiB", a.memory_kib("VmRSS"));
     drop(stalled);
 }
 
 #[test]
 fn idle_connections_do_not_lock_out_clients() {
     raise_descriptors();
-    let machine = Machine::new();
-    let (_a, _) = machine.start("a", &[]);
+    let (machine, _a) = start_one(&[]);
     let mut stream = BufReader::new(subscribe(&machine)).lines();
     let mut idle = Vec::new();
     for i in 0..4000 {

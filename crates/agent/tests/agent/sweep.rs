@@ -6,25 +6,14 @@ mod slurm;
 mod spreadsheet;
 mod topology;
 
+use crate::machine::{Machine, text};
 use crate::share::low_priority;
 use serde_json::Value;
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Output;
-use std::sync::atomic::{AtomicU32, Ordering};
 
-/// A temporary directory, removed on drop.
-struct TempDir(PathBuf);
-
-impl TempDir {
-    fn new() -> TempDir {
-        static NEXT: AtomicU32 = AtomicU32::new(0);
-        let name = format!("bruit-sweep-{}-{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed));
-        let folder = std::env::temp_dir().join(name);
-        fs::create_dir_all(&folder).expect("a directory");
-        TempDir(folder)
-    }
-
+/// The sweep tests use a machine only as their working directory.
+impl Machine {
     /// Runs `bruit lab` in this directory.
     fn lab(&self, words: &str) -> Output {
         let mut command = low_priority(env!("CARGO_BIN_EXE_bruit"));
@@ -55,24 +44,6 @@ impl TempDir {
         assert_eq!(out.status.code(), Some(code), "{words}: {}{}", text(&out.stdout), text(&out.stderr));
         text(&out.stderr)
     }
-
-    fn read(&self, file: &str) -> String {
-        fs::read_to_string(self.0.join(file)).unwrap_or_else(|e| panic!("{file}: {e}"))
-    }
-
-    fn write(&self, file: &str, text: &str) {
-        fs::write(self.0.join(file), text).expect("a file");
-    }
-}
-
-impl Drop for TempDir {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.0);
-    }
-}
-
-fn text(bytes: &[u8]) -> String {
-    String::from_utf8_lossy(bytes).into_owned()
 }
 
 /// Returns the path of a file in `contrib`.
@@ -84,7 +55,7 @@ const SWEEP: &str = "sweep rumor rumor:exchange=pull --vary k=1..3 --vary loss=0
 
 #[test]
 fn sweep_is_independent_of_thread_count_and_resumes_after_truncation() {
-    let folder = TempDir::new();
+    let folder = Machine::new();
     for (file, format) in [("whole.csv", ""), ("whole.jsonl", "-o json")] {
         let complete = folder.succeeds(&format!("{SWEEP} --threads 1 {format}"));
         assert_eq!(complete, folder.succeeds(&format!("{SWEEP} --threads 3 {format}")));
@@ -108,7 +79,7 @@ fn sweep_is_independent_of_thread_count_and_resumes_after_truncation() {
 
 #[test]
 fn shards_merge_and_inconsistent_files_are_rejected() {
-    let folder = TempDir::new();
+    let folder = Machine::new();
     folder.succeeds(&format!("{SWEEP} --to whole.csv"));
     let complete = folder.succeeds("report whole.csv");
     for i in 0..5 {
@@ -154,7 +125,7 @@ fn shards_merge_and_inconsistent_files_are_rejected() {
 
 #[test]
 fn sweep_is_plotted() {
-    let folder = TempDir::new();
+    let folder = Machine::new();
     folder.succeeds(&format!("{SWEEP} --to it.csv"));
     let output = folder.succeeds("report it.csv --plot --svg it.svg");
     assert!(output.contains("residue") && output.contains("traffic, per node"), "{output}");
@@ -167,7 +138,7 @@ fn sweep_is_plotted() {
 
 #[test]
 fn a_run_of_a_sweep_is_replayed() {
-    let folder = TempDir::new();
+    let folder = Machine::new();
     folder.succeeds(&format!("{SWEEP} --crash 20%@3 --to it.jsonl"));
     folder.succeeds(&format!("{SWEEP} --crash 20%@3 --to it.csv"));
     let rows = folder.read("it.jsonl");
@@ -175,7 +146,7 @@ fn a_run_of_a_sweep_is_replayed() {
     let row: Value = serde_json::from_str(line).expect("JSON");
     let output = folder.succeeds("replay it.csv --run 30");
     assert!(output.starts_with("cycle   1 ") && output.contains("\nthe results match the file\n"), "{output}");
-    folder.write("one.jsonl", &format!("{line}\n"));
+    folder.write("one.jsonl", format!("{line}\n"));
     assert_eq!(folder.succeeds("replay one.jsonl"), output);
     // The row's replay command gives the same results.
     let command = row["replay"].as_str().and_then(|line| line.strip_prefix("bruit lab ")).expect("a command");
@@ -185,7 +156,7 @@ fn a_run_of_a_sweep_is_replayed() {
         "{replayed} {row}"
     );
     let forged = line.replace("\"over\":true", "\"over\":false");
-    folder.write("forged.jsonl", &format!("{forged}\n"));
+    folder.write("forged.jsonl", format!("{forged}\n"));
     folder.fails("replay forged.jsonl", 1);
     assert!(folder.fails("replay it.csv", 78).contains("it.csv has 48 runs: choose one with --run"));
     assert!(folder.fails("replay it.csv --run 48", 78).contains("it.csv has no run 48"));

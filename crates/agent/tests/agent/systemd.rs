@@ -86,8 +86,7 @@ fn unit_passes_key_as_credential() {
         std::fs::copy(from, format!("{credentials}/{name}")).expect("the file is copied");
     }
     std::fs::remove_file(machine.path("cluster.key")).expect("the original key is removed");
-    std::fs::write(machine.path("bruit.toml"), "node = \"a\"\nbind = \"0.0.0.0:0\"\nadvertise = [\"127.0.0.1\"]\n")
-        .expect("a file");
+    machine.write("bruit.toml", "node = \"a\"\nbind = \"0.0.0.0:0\"\nadvertise = [\"127.0.0.1\"]\n");
     let start = all("ExecStart")[0].replace("${CREDENTIALS_DIRECTORY}", &credentials).replace("%S", &machine.path("state"));
     let _agent = machine.agent(&start.split(' ').skip(2).collect::<Vec<_>>());
     assert_eq!(machine.json(&["keys", "ls"])["encrypt"], "require");

@@ -1,11 +1,11 @@
 //! Tags changed by commands: how they survive restarts and reloads, and when the settings take precedence.
 
-use crate::machine::{Agent, Machine, assert_exit, text};
+use crate::machine::{Agent, Machine, assert_stderr, text};
 use serde_json::json;
 use std::fs;
 
 fn configure(machine: &Machine, tags: &str) {
-    fs::write(machine.path("bruit.toml"), format!("tags = {{ {tags} }}\n")).expect("a file");
+    machine.write("bruit.toml", format!("tags = {{ {tags} }}\n"));
 }
 
 fn start(machine: &Machine, tags: &str) -> Agent {
@@ -44,14 +44,12 @@ fn saved_tags_that_are_too_long_or_damaged_are_reported() {
     machine.json(&["tags", "--set", &format!("note={long}")]);
     drop(agent);
     let refused = machine.bruit(&["agent", "--tag", &format!("role={long}"), "--data-dir", &machine.path("data")]);
-    assert_exit(&refused, 78);
-    assert!(text(&refused.stderr).contains("tags.json"), "{}", text(&refused.stderr));
+    assert_stderr(&refused, 78, &["tags.json"]);
 
-    fs::write(machine.path("data/tags.json"), "{").expect("a file");
+    machine.write("data/tags.json", "{");
     let agent = start(&machine, r#"role = "web""#);
     assert_eq!(machine.json(&["tags"]), json!({ "role": "web" }));
-    agent.signal("-TERM");
-    assert!(agent.wait().1.contains("cannot read the tags"));
+    assert!(agent.stop("-TERM").1.contains("cannot read the tags"));
 }
 
 #[test]
@@ -62,10 +60,7 @@ fn without_its_data_directory_an_agent_is_unhealthy_and_changes_tags_with_an_err
     crate::wait::until("health names the cause", || text(&machine.bruit(&["health"]).stdout).contains("deleted or moved"));
     fs::remove_dir_all(machine.path("old")).expect("the directory is removed");
     assert!(!machine.bruit(&["kv", "put", "k", "v"]).status.success());
-    let unsaved = machine.bruit(&["tags", "--set", "role=drained"]);
-    assert_exit(&unsaved, 1);
-    assert!(text(&unsaved.stderr).contains("restart"), "{}", text(&unsaved.stderr));
+    assert_stderr(&machine.bruit(&["tags", "--set", "role=drained"]), 1, &["restart"]);
     assert_eq!(machine.json(&["tags"]), json!({ "role": "drained" }));
-    agent.signal("-TERM");
-    assert!(agent.wait().1.contains("a disk operation failed"));
+    assert!(agent.stop("-TERM").1.contains("a disk operation failed"));
 }

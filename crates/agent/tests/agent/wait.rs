@@ -1,5 +1,6 @@
 //! Waiting for a condition without depending on the speed of the machine.
 
+use std::fmt::{Debug, Display};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
@@ -22,14 +23,14 @@ impl Deadline {
 
     /// Fails with `state` if the time is up.
     #[track_caller]
-    pub(crate) fn check(&self, state: impl std::fmt::Display) {
+    pub(crate) fn check(&self, state: impl Display) {
         assert!(self.start.elapsed() < TIMEOUT, "timed out after {TIMEOUT:?}: {state}");
     }
 
     /// As [`check`](Deadline::check), then pauses until the next poll.
     #[track_caller]
     #[expect(clippy::disallowed_methods, reason = "a pause between polls, not a guess at how long something takes")]
-    pub(crate) fn pause(&self, state: impl std::fmt::Display) {
+    pub(crate) fn pause(&self, state: impl Display) {
         self.check(state);
         std::thread::sleep((self.start.elapsed() / 4).clamp(MIN_PAUSE, MAX_PAUSE));
     }
@@ -41,6 +42,19 @@ pub(crate) fn until(what: &str, mut condition: impl FnMut() -> bool) {
     let deadline = Deadline::new();
     while !condition() {
         deadline.pause(what);
+    }
+}
+
+/// Calls `probe` until its result satisfies `condition`, and returns that result. A timeout shows the last one.
+#[track_caller]
+pub(crate) fn poll<T: Debug>(what: impl Display, mut probe: impl FnMut() -> T, condition: impl Fn(&T) -> bool) -> T {
+    let deadline = Deadline::new();
+    loop {
+        let result = probe();
+        if condition(&result) {
+            return result;
+        }
+        deadline.pause(format_args!("{what}: {result:?}"));
     }
 }
 

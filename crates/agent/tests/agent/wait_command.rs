@@ -1,7 +1,7 @@
 //! `bruit wait`: its conditions, its timeout, and which errors end it.
 
 use crate::debian::have;
-use crate::machine::{Machine, assert_exit, skipped, text};
+use crate::machine::{Machine, assert_exit, skipped, start_one, text};
 use crate::{share, wait};
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Read, Write};
@@ -90,8 +90,7 @@ fn waits_across_the_start_and_a_restart_of_the_agent() {
 
 #[test]
 fn an_agent_that_cannot_reach_its_seed_is_not_ready() {
-    let machine = Machine::new();
-    let _agent = machine.start("a", &["--join", &share::address()]);
+    let (machine, _agent) = start_one(&["--join", &share::address()]);
     times_out(&machine, "", "(last observed: the agent is not ready; ");
     times_out(&machine, "--healthy", "(last observed: the agent is not healthy; ");
     // The store has no data yet, so it cannot confirm that a key is absent.
@@ -127,8 +126,7 @@ fn waits_for_members_replicas_and_the_ring() {
 
 #[test]
 fn waits_for_keys_and_their_values() {
-    let machine = Machine::new();
-    let _agent = machine.start("a", &[]);
+    let (machine, _agent) = start_one(&[]);
     for (flag, command, key) in [("--key", "kv", "dir/k?"), ("--state", "state", "load"), ("--state", "state", "space/k")] {
         let condition = format!("{flag} {key}");
         succeeds(&machine, &format!("{condition} --absent"));
@@ -147,8 +145,7 @@ fn waits_for_keys_and_their_values() {
 
 #[test]
 fn json_reports_each_condition_on_success_and_on_timeout() {
-    let machine = Machine::new();
-    let _agent = machine.start("a", &[]);
+    let (machine, _agent) = start_one(&[]);
     let report: Value = serde_json::from_str(&succeeds(&machine, "--members 1 -o json")).unwrap();
     let members = json!({ "kind": "members", "expected": "at least 1 alive member", "met": true, "observed": "1 alive member" });
     assert!(report["met"] == true && report["waited_ms"].is_u64() && report["conditions"] == json!([members]), "{report}");
@@ -179,8 +176,7 @@ fn temporary_errors_are_retried() {
 
 #[test]
 fn a_hung_agent_does_not_extend_the_timeout() {
-    let machine = Machine::new();
-    let (agent, _) = machine.start("a", &[]);
+    let (machine, agent) = start_one(&[]);
     agent.signal("-STOP");
     // The client's own timeouts have a different message, so this one shows that the wait ended before any of them.
     times_out(&machine, "", "(last observed: no response from the agent)");

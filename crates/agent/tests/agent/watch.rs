@@ -1,6 +1,6 @@
 //! `bruit watch` and the filters of `bruit members`, against real agents.
 
-use crate::machine::{Agent, Machine, assert_exit, start_three, start_three_with, text};
+use crate::machine::{Agent, Machine, assert_exit, assert_stderr, start_one, start_three};
 use crate::wait::{self, Deadline};
 use serde_json::{Value, json};
 use std::fs::{self, File};
@@ -48,13 +48,12 @@ fn names(members: &Value) -> String {
 
 #[track_caller]
 fn succeed(machine: &Machine, line: &str) {
-    assert_exit(&machine.bruit(&line.split(' ').collect::<Vec<_>>()), 0);
+    assert_exit(&machine.run(line), 0);
 }
 
 #[test]
 fn members_are_filtered_by_tag_and_name() {
-    let machine = Machine::new();
-    let _agents = start_three(&machine);
+    let (machine, _agents) = start_three(&[]);
     let listed = |filter: &[&str]| names(&machine.json(&[&["members", "--agent", "a"], filter].concat()));
     assert_eq!(listed(&["--tag", "role=w*"]), "b");
     assert_eq!(listed(&["--node", "?", "--status", "alive"]), "abc");
@@ -64,8 +63,7 @@ fn members_are_filtered_by_tag_and_name() {
 
 #[test]
 fn the_command_runs_only_when_the_selected_members_change() {
-    let machine = Machine::new();
-    let [_a, b, _c] = start_three(&machine);
+    let (machine, [_a, b, _c]) = start_three(&[]);
     let watch = Watch::start(&machine, "members --tag role=web --status alive", "cat");
     let first = watch.until(|members| names(members) == "b").remove(0);
     assert_eq!(first, json!([{ "name": "b", "status": "alive", "addresses": first[0]["addresses"], "tags": { "role": "web" } }]));
@@ -79,8 +77,7 @@ fn the_command_runs_only_when_the_selected_members_change() {
 
 #[test]
 fn the_snapshot_of_a_service_has_its_healthy_instances() {
-    let machine = Machine::new();
-    let [_a, _b, c] = start_three(&machine);
+    let (machine, [_a, _b, c]) = start_three(&[]);
     let nodes =
         |instances: &Value| instances.as_array().unwrap().iter().map(|it| it["node"].as_str().unwrap()).collect::<String>();
     let watch = Watch::start(&machine, "service WEB", "cat");
@@ -103,13 +100,12 @@ fn the_snapshot_of_a_service_has_its_healthy_instances() {
 
 #[test]
 fn the_snapshot_of_keys_has_values_but_no_versions() {
-    let machine = Machine::new();
-    let _agent = machine.start("a", &[]);
+    let (machine, _agent) = start_one(&[]);
     let watch = Watch::start(&machine, "kv app/", "cat");
     watch.until(|keys| *keys == json!([]));
     succeed(&machine, "kv put app/a $(1)");
     watch.until(|keys| keys[0]["value"] == "$(1)");
-    fs::write(machine.path("binary"), [0xFF]).unwrap();
+    machine.write("binary", [0xFF]);
     for line in ["kv put app/a $(1) --ttl 1h", "kv put other 1", &format!("kv put app/b @{}", machine.path("binary"))] {
         succeed(&machine, line);
     }
@@ -122,9 +118,8 @@ fn the_snapshot_of_keys_has_values_but_no_versions() {
 /// The agent has no seeds and no data directory, so after its restart it takes itself for a new cluster.
 #[test]
 fn a_restarted_agent_that_has_forgotten_the_cluster_causes_no_run() {
-    let machine = Machine::new();
-    let [a, b, c] = start_three_with(&machine, &["--ring", "ready", "--profile", "lan"]);
-    let address = machine.json(&["info", "--agent", "a"])["bound"].as_str().unwrap().to_owned();
+    let (machine, [a, b, c]) = start_three(&["--ring", "ready", "--profile", "lan"]);
+    let address = machine.address_of("a");
     succeed(&machine, "wait --replicas 3 --ring-members 3 --timeout 2m --agent a");
     succeed(&machine, "kv put key 1 --ack 3 --wait 50s --agent a");
     let [members, ring, keys] = ["members --node ?", "ring", "kv"].map(|arguments| Watch::start(&machine, arguments, "cat"));
@@ -151,8 +146,7 @@ fn a_restarted_agent_that_has_forgotten_the_cluster_causes_no_run() {
 
 #[test]
 fn an_agent_that_loses_all_its_peers_at_once_keeps_the_last_snapshot() {
-    let machine = Machine::new();
-    let [_a, b, c] = start_three(&machine);
+    let (machine, [_a, b, c]) = start_three(&[]);
     let watch = Watch::start(&machine, "members --status alive", "cat");
     watch.until(|members| names(members) == "abc");
     [&b, &c].iter().for_each(|peer| peer.signal("-STOP"));
@@ -177,14 +171,13 @@ fn the_first_run_waits_until_the_agent_has_joined() {
 
 #[test]
 fn a_run_that_hangs_or_fails_is_retried_and_a_signal_ends_the_watch() {
-    let machine = Machine::new();
-    let _agent = machine.start("a", &[]);
+    let (machine, _agent) = start_one(&[]);
     let hanging = Watch::start(&machine, "kv --timeout 100ms", "sleep 600");
     hanging.until_logged("sh timed out after 100ms; retrying in 2s");
 
     let failing = Watch::start(&machine, "members", "test -e fixed || exit 3; trap 'touch ended' TERM; cat; sleep 600 & wait");
     failing.until_logged("sh exited with code 3; retrying in 1s");
-    fs::write(machine.path("fixed"), "").unwrap();
+    machine.write("fixed", "");
     failing.until(|members| names(members) == "a");
     failing.process.signal("-TERM");
     assert!(failing.process.wait().0.success());
@@ -194,8 +187,7 @@ fn a_run_that_hangs_or_fails_is_retried_and_a_signal_ends_the_watch() {
 #[cfg(target_os = "linux")]
 #[test]
 fn a_watch_under_nohup_survives_a_hangup() {
-    let machine = Machine::new();
-    let _agent = machine.start("a", &[]);
+    let (machine, _agent) = start_one(&[]);
     let (output, mut nohup) = (machine.path("out"), std::process::Command::new("nohup"));
     nohup.args([env!("CARGO_BIN_EXE_bruit"), "watch", "kv", "--agent", &machine.path("bruit/a.sock"), "--", "cat"]);
     let process = Agent::spawn_silent(nohup.stdout(File::create(&output).unwrap()));
@@ -217,8 +209,6 @@ fn errors_that_waiting_cannot_fix_end_the_watch() {
         ("watch ring --agent a -- true", 7, "ring"),
         ("watch members --agent p -- true", 7, "partial membership"),
     ] {
-        let out = machine.bruit(&line.split(' ').collect::<Vec<_>>());
-        assert_exit(&out, code);
-        assert!(text(&out.stderr).contains(message), "{line}: {}", text(&out.stderr));
+        assert_stderr(&machine.run(line), code, &[message]);
     }
 }

@@ -1,7 +1,7 @@
 //! Every wait has a way out. Each test reads the advice of `bruit health`, follows it, and sees the wait end for the agent `a` and
 //! for the watches that were already running.
 
-use super::{Cluster, leave};
+use super::Cluster;
 use crate::machine::Agent;
 use crate::wait::Deadline;
 use serde_json::Value;
@@ -97,7 +97,7 @@ fn a_silent_seed_is_removed_from_the_settings() {
     let a = cluster.start("a", &["b"]);
     let advice = watches.until_searching("no seed");
     assert!(advice.contains(WITHOUT_SEED), "{advice}");
-    leave(a);
+    a.stop("-TERM");
     let _a = cluster.start("a", &[]);
     watches.until_serving("a");
 }
@@ -128,7 +128,7 @@ fn a_seed_whose_lookup_fails_is_removed_from_the_settings() {
     crate::wait::until("the agent repeats the lookup", || dns.outside_queries().len() > 8);
     let advice = watches.until_searching("the lookup of a seed (seed.example.test.:7946) has not succeeded");
     assert!(advice.contains(WITHOUT_SEED), "{advice}");
-    leave(a);
+    a.stop("-TERM");
     let _a = cluster.start("a", &[]);
     watches.until_serving("a");
 }
@@ -141,7 +141,7 @@ fn a_seed_that_searches_itself_has_the_advice() {
     let _a = cluster.start("a", &["b"]);
     assert!(watches.until_searching("neither have its seeds").contains("`bruit health` on them"));
     cluster.until_problem("b", "joined", WITHOUT_SEED);
-    leave(b);
+    b.stop("-TERM");
     let _b = cluster.start("b", &[]);
     watches.until_serving("ab");
 }
@@ -154,7 +154,7 @@ fn bootstrap_expect_is_lowered() {
     let _b = cluster.start("b", &["a"]);
     let advice = watches.until_searching("of which 2 have met");
     assert!(advice.contains("lower `bootstrap_expect` and restart the agent"), "{advice}");
-    leave(a);
+    a.stop("-TERM");
     let _a =
         Agent::spawn(cluster.machine.command(&["agent", "--bootstrap-expect", "2"]).args(&cluster.arguments("a", &["a"])[1..]));
     watches.until_serving("ab");

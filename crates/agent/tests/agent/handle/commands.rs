@@ -1,7 +1,7 @@
 //! Scripts without `#!`, scripts that cannot run, and the end of a command whose `bruit` is killed.
 
 use super::{Process, has_exited, read, send};
-use crate::machine::{Machine, assert_exit, text};
+use crate::machine::{Machine, assert_stderr, start_one};
 use crate::wait;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -9,16 +9,14 @@ use std::os::unix::fs::PermissionsExt;
 fn script(machine: &Machine, name: &str, contents: &str) -> String {
     let path = machine.path(name);
     // A child of this process could inherit an open file, which would then be busy when it is executed.
-    fs::write(machine.path("source"), contents).unwrap();
-    assert!(std::process::Command::new("cp").args([&machine.path("source"), &path]).status().unwrap().success());
+    assert!(std::process::Command::new("cp").args([&machine.write("source", contents), &path]).status().unwrap().success());
     fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
     path
 }
 
 #[test]
 fn script_without_an_interpreter_line_runs_through_the_shell() {
-    let machine = Machine::new();
-    let _a = machine.start("a", &[]);
+    let (machine, _a) = start_one(&[]);
     let path = script(&machine, "bare", "echo \"$SERF_USER_EVENT [$1]\"\n");
     let handler = Process::handle(&machine, &["user"], &["--", &path, "$(a b)"]);
     send(&machine, "a", "deploy");
@@ -31,17 +29,14 @@ fn script_that_cannot_run_is_refused_at_the_start() {
     for (contents, cause) in [("#!/bin/sh\r\ntrue\r\n", "CR LF"), ("#!/no/such/shell\n", "/no/such/shell")] {
         let path = script(&machine, "script", contents);
         for command in [["handle", "user"], ["watch", "members"]] {
-            let out = machine.bruit(&[&command[..], &["--", &path]].concat());
-            assert_exit(&out, 78);
-            assert!(text(&out.stderr).contains(cause), "{out:?}");
+            assert_stderr(&machine.bruit(&[&command[..], &["--", &path]].concat()), 78, &[cause]);
         }
     }
 }
 
 #[test]
 fn command_ends_when_its_handler_or_watch_is_killed() {
-    let machine = Machine::new();
-    let _a = machine.start("a", &[]);
+    let (machine, _a) = start_one(&[]);
     for command in [["handle", "member-join"], ["watch", "members"]] {
         let script = format!("trap '' TERM; sleep 600 & echo $! > {}.pid; wait", command[0]);
         let arguments = [&command[..], &["--", "sh", "-c", &script]].concat();
@@ -55,8 +50,7 @@ fn command_ends_when_its_handler_or_watch_is_killed() {
 
 #[test]
 fn process_that_a_finished_command_has_left_behind_outlives_a_killed_handler() {
-    let machine = Machine::new();
-    let _a = machine.start("a", &[]);
+    let (machine, _a) = start_one(&[]);
     let script = "sleep 600 >/dev/null 2>&1 & echo $! > $SERF_USER_EVENT; [ $SERF_USER_EVENT = ends ] || wait";
     let handler = Process::handle(&machine, &["user"], &["--", "sh", "-c", script]);
     for event in ["ends", "runs"] {

@@ -1,15 +1,14 @@
 //! Timeouts, queues, signals, and commands that misbehave.
 
 use super::{Process, has_exited, read, send};
-use crate::machine::{Machine, assert_exit};
+use crate::machine::{assert_exit, start_one};
 use crate::wait;
 use serde_json::{Value, json};
 use std::fs;
 
 #[test]
 fn handlers_that_hang_flood_or_leave_children_delay_no_other() {
-    let machine = Machine::new();
-    let _a = machine.start("a", &[]);
+    let (machine, _a) = start_one(&[]);
     let file = r#"
         [handlers.a-hangs]
         filter = "user"
@@ -28,7 +27,7 @@ fn handlers_that_hang_flood_or_leave_children_delay_no_other() {
         command = ["sh", "-c", "echo works $SERF_USER_EVENT"]
     "#;
     // As an editor on Windows would save it.
-    fs::write(machine.path("handlers.toml"), format!("\u{feff}{}", file.replace('\n', "\r\n"))).unwrap();
+    machine.write("handlers.toml", format!("\u{feff}{}", file.replace('\n', "\r\n")));
     let mut handler = Process::handle(&machine, &["--file", "handlers.toml", "--cursor-dir", "cursors"], &[]);
     send(&machine, "a", "e1");
     handler.wait_for_file(&machine.path("hung"), "\n");
@@ -43,8 +42,7 @@ fn handlers_that_hang_flood_or_leave_children_delay_no_other() {
 
 #[test]
 fn timeout_ends_the_process_group_and_the_next_event_runs() {
-    let machine = Machine::new();
-    let _a = machine.start("a", &[]);
+    let (machine, _a) = start_one(&[]);
     let script = "[ $SERF_USER_EVENT = next ] && exit 3; trap '' TERM; sleep 600 & echo $! > hung; wait";
     let handler = Process::handle(&machine, &["user", "--timeout", "10s"], &["--", "sh", "-c", script]);
     ["hang", "next"].iter().for_each(|event| send(&machine, "a", event));
@@ -54,8 +52,7 @@ fn timeout_ends_the_process_group_and_the_next_event_runs() {
 
 #[test]
 fn input_stays_data_and_the_key_is_not_passed_on() {
-    let machine = Machine::new();
-    let _a = machine.start("a", &[]);
+    let (machine, _a) = start_one(&[]);
     let script = r#"echo "$SERF_USER_EVENT|$BRUIT_KEY_FILE$BRUIT_CONFIG|$BRUIT_AGENT"; cat; exit 1"#;
     let mut command = machine.command(&["handle", "user", "-o", "json", "--", "sh", "-c", script]);
     let handler = Process::spawn(&machine, "handle", command.env("BRUIT_KEY_FILE", "key").env("BRUIT_CONFIG", "config"));
@@ -73,8 +70,7 @@ fn input_stays_data_and_the_key_is_not_passed_on() {
 
 #[test]
 fn signal_stops_a_handler_whose_output_is_not_read() {
-    let machine = Machine::new();
-    let _a = machine.start("a", &[]);
+    let (machine, _a) = start_one(&[]);
     let script = "echo $SERF_USER_EVENT >> runs; head -c 30000 /dev/zero";
     let (_unread, stdout) = std::io::pipe().unwrap();
     let stderr = machine.path("log");

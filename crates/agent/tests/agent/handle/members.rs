@@ -1,7 +1,7 @@
 //! Member events.
 
 use super::{ECHO, Process, send};
-use crate::machine::{Machine, assert_exit, count_alive};
+use crate::machine::{Machine, assert_exit};
 use crate::share;
 
 const MEMBERS: &str = "member-join,member-leave,member-failed,member-update,member-reap,user";
@@ -41,11 +41,10 @@ fn events_after_a_restart(has_data_dir: bool) -> Vec<String> {
     let options = ["--join", &seed, "--data-dir", &data];
     let start = || machine.start_at("a", &address, &options[..if has_data_dir { 4 } else { 2 }]).0;
     let a = start();
-    machine.until(&["members", "--agent", "a"], |all| count_alive(all) == 3);
+    machine.wait_for_members(&["a"], 3);
     let handler = Process::handle(&machine, &["member-join,member-failed,member-update,user"], &ECHO);
     handler.wait_for_output("member-join a b c\n");
-    a.signal("-TERM");
-    a.wait();
+    a.stop("-TERM");
     drop(c);
     machine.wait_for_status("b", "c", "dead");
     let _d = machine.start("d", &["--join", &seed]);

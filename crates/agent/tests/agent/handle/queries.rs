@@ -2,10 +2,9 @@
 
 use super::{Process, has_exited, read, send};
 use crate::http::get;
-use crate::machine::{Machine, text};
+use crate::machine::{Machine, start_one, text};
 use crate::wait;
 use serde_json::{Value, json};
-use std::fs;
 
 /// Logs the query's name, and runs its payload, which the test itself supplies.
 const EVALUATE: [&str; 4] = ["--", "sh", "-c", "echo $SERF_QUERY_NAME$SERF_USER_EVENT >> runs; . /dev/stdin"];
@@ -19,8 +18,7 @@ fn ask(machine: &Machine, name: &str, payload: &str, timeout: &str) -> Value {
 
 #[test]
 fn answer_has_the_output_and_the_exit_code_or_the_reason() {
-    let machine = Machine::new();
-    let _a = machine.start("a", &[]);
+    let (machine, _a) = start_one(&[]);
     let _handler = Process::handle(&machine, &["query:q", "--timeout", "10s"], &EVALUATE);
     for (script, expected) in [
         ("echo out; echo err >&2", json!({ "outcome": "ok", "exit_code": 0, "output": "out\nerr\n", "truncated": false })),
@@ -42,8 +40,7 @@ fn answer_has_the_output_and_the_exit_code_or_the_reason() {
 
 #[test]
 fn command_is_ended_at_the_deadline() {
-    let machine = Machine::new();
-    let _a = machine.start("a", &[]);
+    let (machine, _a) = start_one(&[]);
     let handler = Process::handle(&machine, &["query", "--timeout", "10m"], &EVALUATE);
     assert_ne!(ask(&machine, "q", "sleep 600 & echo $! > hung; wait", "10s")["outcome"], "ok");
     handler.wait_for_log("query:q: the command timed out");
@@ -52,14 +49,13 @@ fn command_is_ended_at_the_deadline() {
 
 #[test]
 fn query_does_not_start_after_its_deadline_and_a_full_queue_refuses_it() {
-    let machine = Machine::new();
-    let _a = machine.start("a", &[]);
+    let (machine, _a) = start_one(&[]);
     let handler = Process::handle(&machine, &["query,user", "--queue", "1"], &EVALUATE);
     machine.bruit(&["event", "block", "until [ -e go ]; do sleep 0.1; done"]);
     handler.wait_for_file(&machine.path("runs"), "block");
     assert_ne!(ask(&machine, "queued", "", "10s")["outcome"], "ok");
     assert_eq!(ask(&machine, "refused", "", "2m")["outcome"], "busy");
-    fs::write(machine.path("go"), "").unwrap();
+    machine.write("go", "");
     handler.wait_for_log("query:queued: not run");
 
     handler.signal("-STOP");
@@ -86,8 +82,7 @@ fn handler_registers_with_a_restarted_agent_and_answers_when_it_is_stopped() {
 
 #[test]
 fn interrupting_a_query_cancels_it_in_the_queue_of_its_handler() {
-    let machine = Machine::new();
-    let _a = machine.start("a", &[]);
+    let (machine, _a) = start_one(&[]);
     let handler = Process::handle(&machine, &["query,user"], &EVALUATE);
     machine.bruit(&["event", "block", "until [ -e go ]; do sleep 0.1; done"]);
     handler.wait_for_file(&machine.path("runs"), "block");
@@ -97,7 +92,7 @@ fn interrupting_a_query_cancels_it_in_the_queue_of_its_handler() {
     query.signal("-INT");
     assert_eq!(query.exit_code(), Some(130));
     wait::until("the query is cancelled", || has_metric("bruit_queries_received_total{result=\"cancelled\"} 1"));
-    fs::write(machine.path("go"), "").unwrap();
+    machine.write("go", "");
     handler.wait_for_log("query:queued: not run");
     assert_eq!(read(&machine.path("runs")), "block\n");
 }

@@ -1,18 +1,11 @@
 //! The agents and the files with which `bruit handle` refuses to run.
 
 use super::{ECHO, Process, send};
-use crate::machine::{Machine, assert_exit, text};
+use crate::machine::{Machine, assert_exit, assert_stderr, start_one};
 use std::fs;
 
 /// Listens on all interfaces, but advertises only loopback.
 const EXPOSED: [&str; 6] = ["--node", "a", "--bind", "0.0.0.0:0", "--advertise", "127.0.0.1"];
-
-#[track_caller]
-fn assert_refused(machine: &Machine, arguments: &[&str], code: i32, cause: &str) {
-    let out = machine.bruit(&[&["handle"], arguments].concat());
-    assert_exit(&out, code);
-    assert!(text(&out.stderr).contains(cause), "{}", text(&out.stderr));
-}
 
 #[test]
 fn plaintext_beyond_loopback_and_writable_http_need_the_flag() {
@@ -25,7 +18,7 @@ fn plaintext_beyond_loopback_and_writable_http_need_the_flag() {
         let key = machine.key("key");
         let options = options.iter().map(|option| if *option == "KEY" { key.as_str() } else { option });
         let _a = machine.agent(&EXPOSED.into_iter().chain(options).collect::<Vec<_>>());
-        assert_refused(&machine, &["user", "--", "true"], 78, cause);
+        assert_stderr(&machine.bruit(&["handle", "user", "--", "true"]), 78, &[cause]);
         Process::handle(&machine, &["user", "--allow-unauthenticated"], &ECHO).stop();
     }
 }
@@ -59,10 +52,9 @@ fn agent_is_checked_again_after_a_reload() {
 
 #[test]
 fn partial_membership_allows_only_user_events() {
-    let machine = Machine::new();
-    let _a = machine.start("a", &["--membership", "partial"]);
+    let (machine, _a) = start_one(&["--membership", "partial"]);
     for filter in ["member-join", "query"] {
-        assert_refused(&machine, &[filter, "--", "true"], 7, "need full membership");
+        assert_stderr(&machine.bruit(&["handle", filter, "--", "true"]), 7, &["need full membership"]);
     }
     Process::handle(&machine, &["user"], &ECHO).stop();
 }
@@ -70,9 +62,9 @@ fn partial_membership_allows_only_user_events() {
 #[test]
 fn mistakes_are_named_before_an_agent_is_needed() {
     let machine = Machine::new();
-    assert_refused(&machine, &["deploy", "--", "true"], 2, "unknown event type");
-    assert_refused(&machine, &["user", "--", "echo hello"], 78, "without a shell");
-    assert_refused(&machine, &["user", "--cursor-dir", "x", "--", "true"], 2, "cannot be used with");
+    assert_stderr(&machine.bruit(&["handle", "deploy", "--", "true"]), 2, &["unknown event type"]);
+    assert_stderr(&machine.bruit(&["handle", "user", "--", "echo hello"]), 78, &["without a shell"]);
+    assert_stderr(&machine.bruit(&["handle", "user", "--cursor-dir", "x", "--", "true"]), 2, &["cannot be used with"]);
     let path = machine.path("handlers.toml");
     for (contents, cause) in [
         ("", "defines no handler"),
@@ -84,6 +76,6 @@ fn mistakes_are_named_before_an_agent_is_needed() {
         ("[handlers.'../a']\nfilter = 'user'\ncommand = ['true']", "the name is used for a file"),
     ] {
         fs::write(&path, contents).unwrap();
-        assert_refused(&machine, &["--file", &path], 78, cause);
+        assert_stderr(&machine.bruit(&["handle", "--file", &path]), 78, &[cause]);
     }
 }

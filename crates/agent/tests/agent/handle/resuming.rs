@@ -2,7 +2,7 @@
 
 use super::{ECHO, Process, read, send};
 use crate::http::connect;
-use crate::machine::{Agent, Machine, assert_exit, text};
+use crate::machine::{Agent, Machine, assert_exit, assert_stderr, start_one};
 use crate::{share, wait};
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
@@ -12,8 +12,7 @@ const CURSOR: [&str; 3] = ["user", "--cursor", "cursor"];
 
 #[test]
 fn restarted_handler_resumes_with_the_first_event_that_it_had_not_started() {
-    let machine = Machine::new();
-    let _a = machine.start("a", &[]);
+    let (machine, _a) = start_one(&[]);
     send(&machine, "a", "before");
     let script = "echo $SERF_USER_EVENT >> runs; [ $SERF_USER_EVENT != hang ] || sleep 600";
     let start = || Process::handle(&machine, &CURSOR, &["--", "sh", "-c", script]);
@@ -68,8 +67,7 @@ impl Pair {
 
     /// Stops `a`, sends an event, and starts `a` again. Returns once it has caught up.
     fn restart_around(&self, a: Agent, event: &str, while_down: impl FnOnce()) -> Agent {
-        a.signal("-TERM");
-        a.wait();
+        a.stop("-TERM");
         send(&self.machine, "b", event);
         while_down();
         let a = self.start_a();
@@ -127,8 +125,7 @@ fn monitor_with_a_cursor_prints_what_a_restarted_agent_caught_up_on() {
 
 #[test]
 fn records_that_left_the_buffer_are_reported_as_a_gap() {
-    let machine = Machine::new();
-    let _a = machine.start("a", &[]);
+    let (machine, _a) = start_one(&[]);
     let start = || Process::handle(&machine, &["user:last", "--cursor", "cursor"], &ECHO);
     start().stop();
     // The buffer holds 8,192 records.
@@ -146,8 +143,7 @@ fn records_that_left_the_buffer_are_reported_as_a_gap() {
 
 #[test]
 fn event_in_the_window_runs_although_other_records_have_displaced_it() {
-    let machine = Machine::new();
-    let _a = machine.start("a", &[]);
+    let (machine, _a) = start_one(&[]);
     Process::handle(&machine, &CURSOR, &ECHO).stop();
     send(&machine, "a", "deploy");
     let mut connection = BufReader::new(connect(&machine, "a"));
@@ -176,9 +172,7 @@ fn cursor_is_refused_if_it_is_in_use_damaged_or_of_another_agent() {
     let _agents = (machine.start("a", &[]), machine.start("b", &[]));
     let path = machine.path("cursor");
     let assert_refused = |agent: &str, code: i32, cause: &str| {
-        let out = machine.bruit(&["handle", "user", "--agent", agent, "--cursor", &path, "--", "true"]);
-        assert_exit(&out, code);
-        assert!(text(&out.stderr).contains(cause), "{}", text(&out.stderr));
+        assert_stderr(&machine.bruit(&["handle", "user", "--agent", agent, "--cursor", &path, "--", "true"]), code, &[cause]);
     };
     let mut handler = Process::handle(&machine, &CURSOR, &ECHO);
     assert_refused("a", 7, "in use by another process");
@@ -195,8 +189,7 @@ fn cursor_is_refused_if_it_is_in_use_damaged_or_of_another_agent() {
 
 #[test]
 fn events_that_are_queued_at_a_stop_run_after_the_next_start() {
-    let machine = Machine::new();
-    let _a = machine.start("a", &[]);
+    let (machine, _a) = start_one(&[]);
     let options = [&CURSOR[..], &["--queue", "1", "--timeout", "10m"]].concat();
     let mut handler = Process::handle(&machine, &options, &["--", "sh", "-c", "echo started > runs; sleep 600"]);
     send(&machine, "a", "running");
@@ -212,8 +205,7 @@ fn events_that_are_queued_at_a_stop_run_after_the_next_start() {
 
 #[test]
 fn backlog_that_exceeds_the_queue_is_not_dropped() {
-    let machine = Machine::new();
-    let _a = machine.start("a", &[]);
+    let (machine, _a) = start_one(&[]);
     let options = [&CURSOR[..], &["--queue", "1"]].concat();
     Process::handle(&machine, &options, &ECHO).stop();
     let events: Vec<String> = (0..20).map(|n| format!("e{n:02}")).collect();
@@ -303,8 +295,7 @@ fn monitor_with_a_cursor_prints_each_event_once_after_the_data_directory_is_lost
 
 #[test]
 fn cursor_of_an_earlier_release_resumes_at_its_position() {
-    let machine = Machine::new();
-    let _a = machine.start("a", &[]);
+    let (machine, _a) = start_one(&[]);
     Process::handle(&machine, &CURSOR, &ECHO).stop();
     let path = machine.path("cursor");
     let mut cursor: serde_json::Value = serde_json::from_str(read(&path).lines().next().unwrap()).unwrap();
@@ -316,8 +307,7 @@ fn cursor_of_an_earlier_release_resumes_at_its_position() {
 
 #[test]
 fn event_does_not_run_unless_it_is_recorded() {
-    let machine = Machine::new();
-    let _a = machine.start("a", &[]);
+    let (machine, _a) = start_one(&[]);
     let mut handler = Process::handle(&machine, &CURSOR, &ECHO);
     fs::create_dir(machine.path("cursor.tmp")).unwrap();
     send(&machine, "a", "deploy");

@@ -5,7 +5,6 @@ use crate::debian::{have, run};
 use crate::machine::{Machine, assert_exit, skipped};
 use crate::{share, wait};
 use std::collections::BTreeSet;
-use std::fs;
 use std::process::Command;
 
 /// Appends a line with the variables and the input of each run, or of each member in it, because Serf coalesces and repeats
@@ -117,7 +116,7 @@ fn script_sees_the_same_variables_and_input_as_under_serf() {
         return skipped("a handler under Serf", &why);
     }
     let machine = Machine::new();
-    fs::write(machine.path("script"), SCRIPT).unwrap();
+    machine.write("script", SCRIPT);
     let serf = Serf { machine: &machine, addresses: [(); 2].map(|()| (share::address(), share::address())) };
     let (expected, actual) = std::thread::scope(|scope| {
         let expected = scope.spawn(|| play(&serf, &machine.path("serf.log")));

@@ -31,7 +31,7 @@ fn unit_reaches_the_socket_but_not_the_key() {
     chown(&state, Some(1002), Some(1002)).unwrap();
     fs::create_dir(machine.path("handlers")).unwrap();
     let file = "handlers.key = { filter = 'user', command = ['cat', 'cluster.key'] }";
-    fs::write(machine.path("handlers/web.toml"), file).unwrap();
+    machine.write("handlers/web.toml", file);
     let _a = machine.start("a", &["--key-file", &machine.key("cluster.key")]);
     let arguments = value("ExecStart").unwrap().split(' ').skip(1);
     let mut handler = Process::spawn(&machine, "handle", as_user().arg(copy_binary(&machine)).args(arguments).env("LC_ALL", "C"));

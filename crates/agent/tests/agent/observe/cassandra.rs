@@ -6,16 +6,15 @@
 mod node;
 
 use crate::debian::skipped;
-use crate::machine::{assert_exit, text};
+use crate::machine::{Follower, assert_exit, assert_stderr};
 use crate::namespaces::{Network, network};
-use crate::wait::Deadline;
+use crate::wait::{Deadline, poll};
 use node::{CLUSTER, Node, release};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use serde_json::{Value, json};
 use std::fs;
-use std::io::{BufRead, BufReader, Lines};
 use std::path::{Path, PathBuf};
-use std::process::{Child, ChildStdout, Command, Output, Stdio};
+use std::process::{Command, Output};
 
 const FIRST: &str = "10.77.0.1:7000";
 const SECOND: &str = "10.77.0.2:7000";
@@ -43,47 +42,7 @@ fn observe(network: &Network, args: &[&str]) -> Command {
 
 /// Runs the command with `--once`. It is repeated while a slow node does not answer in time.
 fn once(network: &Network, args: &[&str]) -> Output {
-    let deadline = Deadline::new();
-    loop {
-        let out = observe(network, args).arg("--once").output().unwrap();
-        if out.status.code() != Some(3) {
-            return out;
-        }
-        deadline.pause(text(&out.stderr));
-    }
-}
-
-/// The running command. Dropping it kills it.
-struct Observer {
-    process: Child,
-    reports: Lines<BufReader<ChildStdout>>,
-}
-
-impl Observer {
-    fn start(network: &Network, args: &[&str]) -> Observer {
-        let mut process = observe(network, args).stdout(Stdio::piped()).spawn().unwrap();
-        Observer { reports: BufReader::new(process.stdout.take().unwrap()).lines(), process }
-    }
-
-    /// Returns the next report that meets the condition.
-    #[track_caller]
-    fn until(&mut self, condition: impl Fn(&Value) -> bool) -> Value {
-        let deadline = Deadline::new();
-        loop {
-            let report = serde_json::from_str(&self.reports.next().expect("the command is running").unwrap()).unwrap();
-            if condition(&report) {
-                return report;
-            }
-            deadline.check(&report);
-        }
-    }
-}
-
-impl Drop for Observer {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
+    poll("an answer", || observe(network, args).arg("--once").output().unwrap(), |out| out.status.code() != Some(3))
 }
 
 /// Returns one field of each element of a list in a report.
@@ -101,13 +60,14 @@ fn is_healthy(report: &Value) -> bool {
 
 /// Waits for a report with the same endpoints and values as `nodetool gossipinfo`, whose load and schema may still change.
 /// Returns it with the heartbeats that nodetool printed.
-fn match_gossipinfo(observer: &mut Observer, node: &Node) -> (Value, Vec<i64>) {
+fn match_gossipinfo(observer: &mut Follower, node: &Node) -> (Value, Vec<i64>) {
     let deadline = Deadline::new();
     loop {
         let info = node.gossipinfo();
         assert_eq!(info.keys().collect::<Vec<_>>(), [FIRST, SECOND], "the node lists only the real nodes");
         let heartbeats: Vec<i64> = info.values().map(|fields| fields["heartbeat"].parse().unwrap()).collect();
-        let report = observer.until(|report| (0..2).all(|i| report["members"][i]["heartbeat"].as_i64() >= Some(heartbeats[i])));
+        let report =
+            observer.until_json(|report| (0..2).all(|i| report["members"][i]["heartbeat"].as_i64() >= Some(heartbeats[i])));
         let expected = info.iter().map(|(name, fields)| {
             let load = fields.get("LOAD").map(|load| load.parse::<f64>().unwrap());
             let (generation, state) =
@@ -152,8 +112,8 @@ fn views_match_nodetool_through_a_partition_and_a_kill() {
     let both = [&format!("cassandra://{FIRST},{SECOND}"), "--cluster", CLUSTER];
 
     // Given one node, the command finds the other.
-    let mut observer = Observer::start(&network, &["cassandra://10.77.0.1", "--cluster", CLUSTER]);
-    observer.until(is_healthy);
+    let mut observer = Follower::spawn(&mut observe(&network, &["cassandra://10.77.0.1", "--cluster", CLUSTER]));
+    observer.until_json(is_healthy);
     let (report, _) = match_gossipinfo(&mut observer, &second);
     assert_eq!(column(&report, "members", "tokens"), json!([16, 16]));
     assert_replied_with(&first, "version = 12, framing = CRC");
@@ -162,8 +122,8 @@ fn views_match_nodetool_through_a_partition_and_a_kill() {
     // Neither a kill nor an exit of the command causes a warning.
     drop(observer);
     assert_exit(&once(&network, &both), 0);
-    let mut observer = Observer::start(&network, &both);
-    observer.until(is_healthy);
+    let mut observer = Follower::spawn(&mut observe(&network, &both));
+    observer.until_json(is_healthy);
     assert_eq!([&first, &second].map(warnings_about_us).concat(), [""; 0]);
 
     network.drop_packets("-s 10.77.0.1 -d 10.77.0.2");
@@ -172,16 +132,16 @@ fn views_match_nodetool_through_a_partition_and_a_kill() {
     crate::wait::until("a single run finds the partition", || once(&network, &both).status.code() == Some(5));
     let expected =
         [(FIRST, SECOND), (SECOND, FIRST)].map(|(own, other)| json!(["status", own, {"alive": [own], "failed": [other]}]));
-    observer.until(|report| {
+    observer.until_json(|report| {
         let found = report["disagreements"].as_array().unwrap().iter().map(|d| json!([d["kind"], d["member"], d["values"]]));
         found.filter(|disagreement| expected.contains(disagreement)).count() == expected.len()
     });
     network.heal();
-    observer.until(is_healthy);
+    observer.until_json(is_healthy);
     assert_eq!(second.warnings(&[OBSERVER]), [""; 0]);
 
     drop(second);
-    observer.until(|report| column(report, "members", "status") == json!(["alive", "failed"]));
+    observer.until_json(|report| column(report, "members", "status") == json!(["alive", "failed"]));
     let (report, heartbeats) = match_gossipinfo(&mut observer, &first);
     assert_eq!(report["members"][1]["heartbeat"], heartbeats[1]);
     assert_eq!(first.warnings(&[OBSERVER]), [""; 0]);
@@ -223,7 +183,9 @@ fn an_encrypted_node_is_observed_through_its_yaml_and_mistakes_are_explained() {
     let with = |pem| [&yaml, "--tls-cert", pem, "--tls-key", pem, "--tls-ca", &ca];
 
     // The first observer is killed. The second gives the node time to react.
-    let watch = || Observer::start(&network, &with(&trusted)).until(|report| report["members"][0]["status"] == "alive");
+    let watch = || {
+        Follower::spawn(&mut observe(&network, &with(&trusted))).until_json(|report| report["members"][0]["status"] == "alive")
+    };
     assert_eq!(column(&watch(), "members", "tokens"), json!([4]));
     watch();
     assert_eq!(warnings_about_us(&node), [""; 0]);
@@ -232,8 +194,6 @@ fn an_encrypted_node_is_observed_through_its_yaml_and_mistakes_are_explained() {
         (&with(&untrusted)[..], "does not trust our certificate"),
         (&["cassandra://10.77.0.1", "--cluster", CLUSTER], "requires TLS"),
     ] {
-        let out = once(&network, args);
-        assert_exit(&out, 4);
-        assert!(text(&out.stderr).contains(cause), "{out:?}");
+        assert_stderr(&once(&network, args), 4, &[cause]);
     }
 }

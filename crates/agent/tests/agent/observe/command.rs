@@ -1,7 +1,7 @@
 //! The output, exit codes and metrics of `bruit observe`, against mock Cassandra nodes.
 
 use crate::debian::{have, run};
-use crate::machine::{Agent, Machine, assert_exit, skipped, text};
+use crate::machine::{Agent, Machine, assert_exit, assert_stderr, skipped, text};
 use crate::{share, wait};
 use bruit_interop::cassandra::fixture;
 use serde_json::Value;
@@ -57,13 +57,10 @@ fn a_yaml_file_may_be_utf_16_but_not_binary() {
     let (machine, node) = (Machine::new(), MockNode::start(2));
     let (host, port) = node.address.split_once(':').unwrap();
     let yaml = format!("\u{feff}cluster_name: test\r\nlisten_address: {host}\r\nstorage_port: {port}\r\n");
-    let file = machine.path("cassandra.yaml");
-    fs::write(&file, yaml.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>()).unwrap();
+    let file = machine.write("cassandra.yaml", yaml.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>());
     assert_exit(&machine.bruit(&["observe", &file, "--once", "--nodes", "1"]), 0);
     fs::write(&file, b"\x1f\x8b\x08 compressed").unwrap();
-    let out = machine.bruit(&["observe", &file, "--once"]);
-    assert_exit(&out, 78);
-    assert!(text(&out.stderr).contains("it is not a text file"), "{out:?}");
+    assert_stderr(&machine.bruit(&["observe", &file, "--once"]), 78, &["it is not a text file"]);
 }
 
 #[test]
@@ -87,7 +84,7 @@ fn unreachable_nodes_exit_3_and_misplaced_options_exit_2() {
         ["cassandra://AT", "cassandra://AT --cluster a --label b", "serf://AT --cluster a", "serf://AT --nodes 17", "AT"]
     {
         let line = format!("observe --once {}", options.replace("AT", &closed));
-        assert_exit(&machine.bruit(&line.split(' ').collect::<Vec<_>>()), 2);
+        assert_exit(&machine.run(&line), 2);
     }
 }
 
@@ -113,6 +110,5 @@ fn the_last_view_stays_in_the_metrics_when_no_node_answers() {
     assert!(has("bruit_observe_members{status=\"alive\"} 2\n"));
     wait::until("the log names the node", || fs::read_to_string(&log).unwrap().contains(&format!("Z node {address}: ")));
     assert!(fs::read_to_string(&log).unwrap().contains("Z member 127.1.0.2:7000: alive\n"));
-    observer.signal("-TERM");
-    assert!(observer.wait().0.success());
+    observer.terminate();
 }

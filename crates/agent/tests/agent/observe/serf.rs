@@ -17,11 +17,6 @@ fn have_serf() -> bool {
     have(&[("serf", "serf")]).inspect_err(|why| skipped("a test against Serf", why)).is_ok()
 }
 
-fn key_file(machine: &Machine, name: &str, contents: &str) -> String {
-    fs::write(machine.path(name), contents).expect("a file");
-    machine.path(name)
-}
-
 /// Returns the view of the one node at `target`.
 #[track_caller]
 fn observe(machine: &Machine, target: &str, args: &[&str]) -> Value {
@@ -126,7 +121,7 @@ fn view_agrees_with_plain_serf() {
 fn view_agrees_with_encrypted_serf() {
     if have_serf() {
         let machine = Machine::new();
-        follow_serf(&machine, &["-encrypt", KEYS[1]], &["--key-file", &key_file(&machine, "key", KEYS[1])]);
+        follow_serf(&machine, &["-encrypt", KEYS[1]], &["--key-file", &machine.write("key", KEYS[1])]);
     }
 }
 
@@ -178,7 +173,7 @@ fn wrong_key_or_label_stops_the_command_after_one_logged_error() {
     }
     let machine = Machine::new();
     let (plain, encrypted) = (Peer::serf(&machine, "plain", &[]), Peer::serf(&machine, "encrypted", &["-encrypt", KEYS[0]]));
-    let (right, wrong) = (key_file(&machine, "right", KEYS[0]), key_file(&machine, "wrong", &KEYS[1..].join("\n")));
+    let (right, wrong) = (machine.write("right", KEYS[0]), machine.write("wrong", KEYS[1..].join("\n")));
     for (peer, args, cause) in [
         (&encrypted, &["--key-file", &wrong][..], "another key"),
         (&encrypted, &[], "uses encryption"),
@@ -194,7 +189,7 @@ fn wrong_key_or_label_stops_the_command_after_one_logged_error() {
         assert_eq!(peer.warnings().len(), before + 1, "{:?}", peer.warnings());
     }
     let before = encrypted.warnings().len();
-    let keyring = key_file(&machine, "keyring", &json!([KEYS[2], KEYS[1], KEYS[0]]).to_string());
+    let keyring = machine.write("keyring", json!([KEYS[2], KEYS[1], KEYS[0]]).to_string());
     let misplaced = machine.bruit(&["observe", &format!("serf://{}", encrypted.address), "--key-file", KEYS[0]]);
     assert!(misplaced.status.code() == Some(2) && !text(&misplaced.stderr).contains(KEYS[0]), "{misplaced:?}");
     observe(&machine, &format!("serf://{}", encrypted.address), &["--key-file", &keyring]);
@@ -207,7 +202,7 @@ fn a_running_observer_follows_a_key_rotation_through_its_key_file() {
         return;
     }
     let machine = Machine::new();
-    let (keyring, log) = (key_file(&machine, "keyring", &json!([KEYS[0]]).to_string()), machine.path("reports"));
+    let (keyring, log) = (machine.write("keyring", json!([KEYS[0]]).to_string()), machine.path("reports"));
     let peer = Peer::serf(&machine, "a", &["-keyring-file", &keyring]);
     let mut command = machine.command(&["observe", &format!("serf://{}", peer.address), "--key-file", &keyring, "-o", "json"]);
     let _observer = Agent::of(command.stdout(fs::File::create(&log).unwrap()).spawn().unwrap());
@@ -235,7 +230,7 @@ fn failed_join_to_serf_names_the_observe_command() {
     }
     let machine = Machine::new();
     let peers = [Peer::serf(&machine, "plain", &[]), Peer::serf(&machine, "encrypted", &["-encrypt", KEYS[2]])];
-    let key = key_file(&machine, "key", KEYS[2]);
+    let key = machine.write("key", KEYS[2]);
     let has_hint = |text: &str| text.contains("Serf or Consul") && text.contains("`bruit observe`");
     for peer in &peers {
         for args in [&[][..], &["--key-file", &key]] {
@@ -244,8 +239,7 @@ fn failed_join_to_serf_names_the_observe_command() {
             let out = machine.bruit(&["join", &peer.address]);
             assert_exit(&out, 1);
             assert!(has_hint(&text(&out.stderr)), "{out:?}");
-            agent.signal("-TERM");
-            let log = agent.wait().1;
+            let log = agent.stop("-TERM").1;
             assert!(has_hint(&log), "{log}");
         }
         assert_eq!(peer.members().len(), 1);

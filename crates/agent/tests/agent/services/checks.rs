@@ -4,7 +4,7 @@ use super::server::{OK, Server};
 use super::{configure, run, start, statuses, wait_for};
 use crate::debian::{self, have};
 use crate::http::get;
-use crate::machine::{Agent, Machine, skipped};
+use crate::machine::{Agent, Machine, skipped, start_one};
 use crate::{share, wait};
 use rustls::pki_types::PrivateKeyDer;
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
@@ -84,7 +84,7 @@ fn an_https_check_verifies_the_certificate_unless_told_not_to() {
             Server::wrapping(move |stream| StreamOwned::new(ServerConnection::new(Arc::clone(&config)).unwrap(), stream));
         (server, key.cert.pem())
     });
-    std::fs::write(machine.path("roots.pem"), certificate).expect("a file");
+    machine.write("roots.pem", certificate);
     let mut command = machine.command(&["agent", "--node", "a", "--bind", "127.0.0.1:0"]);
     let _agent = Agent::spawn(command.env("SSL_CERT_FILE", machine.path("roots.pem")).env_remove("SSL_CERT_DIR"));
     for (name, check, expected) in [
@@ -100,8 +100,7 @@ fn an_https_check_verifies_the_certificate_unless_told_not_to() {
 
 #[test]
 fn a_ttl_check_follows_reports_and_expires() {
-    let machine = Machine::new();
-    let _agent = machine.start("a", &[]);
+    let (machine, _agent) = start_one(&[]);
     let added = run(&machine, "service add job --port 80 --check-ttl 1h", 0);
     assert!(added.starts_with("registered job: waiting for `bruit service pass job`\n"), "{added}");
     assert_eq!(statuses(&machine, "job"), "failing: not checked yet");

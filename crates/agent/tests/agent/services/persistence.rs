@@ -114,8 +114,7 @@ fn a_rolling_restart_never_empties_a_service() {
         for signal in ["-TERM", "-KILL"] {
             for (agent, node) in agents.iter_mut().zip(&nodes) {
                 let old = agent.take().expect("an agent");
-                old.signal(signal);
-                old.wait();
+                old.stop(signal);
                 let while_down = all(&machine, &["web", "job"]);
                 assert!(while_down.split(" | ").all(|list| list.split(", ").any(|one| one == "passing")), "{while_down}");
                 *agent = Some(start(node));

@@ -25,7 +25,7 @@ fn prometheus_discovers_and_scrapes_an_instance() {
         "http_sd_configs": [{ "url": format!("http://{http}/v1/sd/prometheus?healthy=true"), "refresh_interval": "1s" }],
         "relabel_configs": [{ "action": "labelmap", "regex": "__meta_bruit_(service|node|tag_.+)" }],
     }] });
-    std::fs::write(machine.path("prometheus.yml"), config.to_string()).expect("a file");
+    machine.write("prometheus.yml", config.to_string());
     let mut command = Command::new("prometheus");
     command.args(["--config.file=prometheus.yml", "--storage.tsdb.path=tsdb", "--web.listen-address", &web]);
     let _prometheus = Agent::of(command.current_dir(&machine.0).stderr(Stdio::null()).spawn().expect("Prometheus starts"));

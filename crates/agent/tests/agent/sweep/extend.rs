@@ -1,6 +1,6 @@
 //! Extending a sweep with more runs or values.
 
-use super::TempDir;
+use crate::machine::Machine;
 use serde_json::Value;
 use std::fs;
 
@@ -21,7 +21,7 @@ fn mark_first_row(csv: &str) -> String {
 
 #[test]
 fn extended_file_equals_that_of_a_fresh_sweep() {
-    let folder = TempDir::new();
+    let folder = Machine::new();
     for (file, format) in [("it.csv", ""), ("it.jsonl", "-o json")] {
         folder.succeeds(&format!("{SMALL} --to {file}"));
         folder.succeeds(&format!("{LARGE} --to {file}"));
@@ -31,8 +31,8 @@ fn extended_file_equals_that_of_a_fresh_sweep() {
 
 #[test]
 fn existing_rows_are_reused_however_their_numbers_are_spelled() {
-    let folder = TempDir::new();
-    folder.write("it.csv", &mark_first_row(&folder.succeeds("sweep push-sum --vary accuracy=5 --nodes 20 --runs 1")));
+    let folder = Machine::new();
+    folder.write("it.csv", mark_first_row(&folder.succeeds("sweep push-sum --vary accuracy=5 --nodes 20 --runs 1")));
     folder.succeeds("sweep push-sum --vary accuracy=10,5.0% --nodes 20 --runs 2 --to it.csv");
     let csv = folder.read("it.csv");
     assert!(csv.lines().count() == 5 && csv.lines().nth(3).is_some_and(|line| line.contains(",77.25,")), "{csv}");
@@ -40,7 +40,7 @@ fn existing_rows_are_reused_however_their_numbers_are_spelled() {
 
 #[test]
 fn each_varied_setting_has_a_column_after_the_fixed_ones() {
-    let folder = TempDir::new();
+    let folder = Machine::new();
     let csv = folder.succeeds("sweep pull:k=2 tree --vary loss=0,5 --nodes 20 --runs 1");
     let lines: Vec<&str> = csv.lines().collect();
     assert_eq!(lines[0], format!("{},protocol,exchange,k", OLD_FILE.lines().next().expect("a header")));
@@ -51,7 +51,7 @@ fn each_varied_setting_has_a_column_after_the_fixed_ones() {
 
 #[test]
 fn smaller_or_different_sweep_leaves_the_file_unchanged() {
-    let folder = TempDir::new();
+    let folder = Machine::new();
     folder.succeeds(&format!("{SMALL} --to it.csv"));
     let before = folder.read("it.csv");
     for (options, code, message) in [
@@ -74,7 +74,7 @@ fn smaller_or_different_sweep_leaves_the_file_unchanged() {
 
 #[test]
 fn old_file_is_reported_resumed_and_extended() {
-    let folder = TempDir::new();
+    let folder = Machine::new();
     let sweep = "sweep rumor --vary k=1,2 --nodes 20";
     folder.write("old.csv", OLD_FILE);
     folder.succeeds(&format!("{sweep} --runs 2 --to new.csv"));
@@ -86,7 +86,7 @@ fn old_file_is_reported_resumed_and_extended() {
     }
     // One shard was written by the old version, and the other is written now.
     let even: Vec<&str> = OLD_FILE.split_inclusive('\n').collect();
-    folder.write("0.csv", &[even[0], even[1], even[3]].concat());
+    folder.write("0.csv", [even[0], even[1], even[3]].concat());
     assert!(folder.fails(&format!("{sweep} --runs 2 --shard 1/2 --to 0.csv"), 78).contains("run 0 is not part of shard 1/2"));
     folder.succeeds(&format!("{sweep} --runs 2 --shard 1/2 --to 1.csv"));
     assert_eq!(folder.succeeds("report 0.csv 1.csv"), folder.succeeds("report new.csv"));
@@ -94,7 +94,7 @@ fn old_file_is_reported_resumed_and_extended() {
 
 #[test]
 fn sweep_resumes_wherever_its_last_line_was_cut() {
-    let folder = TempDir::new();
+    let folder = Machine::new();
     for options in ["--vary k=12 --nodes 4 --seed 10 --shard 0/16", "--vary k=1 --nodes 60 --topology ring"] {
         let sweep = format!("sweep rumor {options} --runs 1 --to it.csv");
         folder.write("it.csv", "");
@@ -111,11 +111,11 @@ fn sweep_resumes_wherever_its_last_line_was_cut() {
 
 #[test]
 fn unfinished_sweep_is_marked_and_completed_in_order() {
-    let folder = TempDir::new();
+    let folder = Machine::new();
     let complete = folder.succeeds(LARGE);
     // An interrupted extension has gaps, and rows out of order.
     let lines: Vec<&str> = complete.split_inclusive('\n').collect();
-    folder.write("it.csv", &[lines[0], lines[7], lines[8], lines[1], &lines[2][..40]].concat());
+    folder.write("it.csv", [lines[0], lines[7], lines[8], lines[1], &lines[2][..40]].concat());
     let report = folder.partial("report it.csv --svg it.svg");
     assert!(report.lines().count() == 4 && report.contains("\nunfinished sweep: 33 of 36 runs are missing: 1, 2,"), "{report}");
     assert!(folder.read("it.svg").contains("Unfinished sweep: 33 runs are missing."));
@@ -126,7 +126,7 @@ fn unfinished_sweep_is_marked_and_completed_in_order() {
 
 #[test]
 fn shards_are_extended() {
-    let folder = TempDir::new();
+    let folder = Machine::new();
     folder.succeeds(&format!("{LARGE} --to whole.csv"));
     // Shards find each other's files by number. With other names they repeat some runs, which count once.
     for (files, are_found) in [(["s-00.csv", "s-01.csv", "s-02.csv"], true), (["a.csv", "b.csv", "c.csv"], false)] {
@@ -146,7 +146,7 @@ fn shards_are_extended() {
 
 #[test]
 fn runs_that_a_fixed_horizon_cut_off_are_completed_under_the_default() {
-    let folder = TempDir::new();
+    let folder = Machine::new();
     let sweep = "sweep direct-mail:burst=1 --vary nodes=10,1100 --runs 1 --to it.csv";
     folder.fails(&format!("{sweep} --horizon 1000"), 0);
     assert!(folder.fails(sweep, 0).contains("repeating 1 runs"));

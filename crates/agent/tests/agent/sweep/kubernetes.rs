@@ -1,6 +1,7 @@
 //! Runs the commands of the Kubernetes sweep manifest locally.
 
-use super::{TempDir, contrib};
+use super::contrib;
+use crate::machine::Machine;
 use std::fs;
 use yaml_rust2::{Yaml, YamlLoader};
 
@@ -16,7 +17,7 @@ fn indexed_job_matches_single_process_sweep() {
     let text = fs::read_to_string(contrib("kubernetes/sweep.yaml")).expect("the file");
     let jobs = YamlLoader::load_from_str(&text).expect("YAML");
     let [shards, report] = &jobs[..] else { panic!("two jobs: {jobs:?}") };
-    let folder = TempDir::new();
+    let folder = Machine::new();
     let sweep = command(shards);
     for index in 0..shards["spec"]["completions"].as_i64().expect("a number") {
         folder.succeeds(&sweep.replace("$(JOB_COMPLETION_INDEX)", &index.to_string()));

@@ -1,7 +1,8 @@
 //! Runs the Slurm batch script on Debian's Slurm, with two nodes on loopback.
 
-use super::{SWEEP, TempDir, contrib};
+use super::{SWEEP, contrib};
 use crate::debian::{have, run, skipped};
+use crate::machine::Machine;
 use crate::share::port;
 use crate::wait::Deadline;
 use std::fs;
@@ -23,19 +24,19 @@ fn installed() -> Result<(), String> {
 
 /// A local Slurm cluster of two nodes with two cores each. Its daemons are stopped on drop.
 struct Slurm<'a> {
-    folder: &'a TempDir,
+    folder: &'a Machine,
     daemons: Vec<Child>,
 }
 
 impl Slurm<'_> {
-    fn start(folder: &TempDir) -> Slurm<'_> {
+    fn start(folder: &Machine) -> Slurm<'_> {
         let mut slurm = Slurm { folder, daemons: Vec::new() };
         let at = folder.0.display();
         ["state", "n0", "n1"].iter().for_each(|name| fs::create_dir_all(folder.0.join(name)).expect("a directory"));
         // The munge key must not be readable by other users.
-        folder.write("key", &"0123456789abcdef".repeat(8));
+        folder.write("key", "0123456789abcdef".repeat(8));
         fs::set_permissions(folder.0.join("key"), fs::Permissions::from_mode(0o600)).expect("permissions");
-        folder.write("slurm.conf", &conf(&folder.0));
+        folder.write("slurm.conf", conf(&folder.0));
         let munge = format!(
             "--foreground --force --key-file={at}/key --socket={at}/munge --pid-file={at}/munge.pid --seed-file={at}/seed \
              --log-file={at}/munge.log"
@@ -111,7 +112,7 @@ fn array_job_matches_single_process_sweep() {
     if let Err(why) = installed() {
         return skipped("the array job on Slurm", &why);
     }
-    let folder = TempDir::new();
+    let folder = Machine::new();
     folder.succeeds(&format!("{SWEEP} --to whole.csv"));
     let slurm = Slurm::start(&folder);
     let script = contrib("slurm/sweep.sbatch");
@@ -134,7 +135,7 @@ const FEDERATED: &str = "#!/bin/sh\necho \"$@\" >>calls\necho \"$(wc -l <calls);
 
 #[test]
 fn script_submits_from_an_allocation_and_in_a_federation() {
-    let folder = TempDir::new();
+    let folder = Machine::new();
     // A file that this process has just written may be open in a child of another test, and could not be executed.
     folder.write("sbatch.sh", FEDERATED);
     run(Command::new("install").args(["-m", "755", "sbatch.sh", "sbatch"]).current_dir(&folder.0)).expect("an executable");

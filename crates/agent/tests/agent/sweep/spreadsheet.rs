@@ -1,6 +1,6 @@
 //! Sweep files that another program has saved.
 
-use super::TempDir;
+use crate::machine::Machine;
 use std::fs;
 
 const SWEEP: &str = "sweep pull --vary k=1,2 --nodes 30 --loss 2.5 --seed 1234567890123456789";
@@ -58,7 +58,7 @@ fn forms(csv: &str) -> Vec<(&'static str, Vec<u8>)> {
 
 #[test]
 fn saved_file_is_reported_replayed_and_extended() {
-    let folder = TempDir::new();
+    let folder = Machine::new();
     folder.succeeds(&format!("{SWEEP} --runs 2 --to small.csv"));
     folder.succeeds(&format!("{SWEEP} --runs 3 --to large.csv"));
     let (small, large) = (folder.succeeds("report small.csv"), folder.succeeds("report large.csv"));
@@ -74,10 +74,10 @@ fn saved_file_is_reported_replayed_and_extended() {
 
 #[test]
 fn added_columns_survive_an_extension() {
-    let folder = TempDir::new();
+    let folder = Machine::new();
     let csv = folder.succeeds(&format!("{SWEEP} --runs 1"));
     let lines: Vec<&str> = csv.lines().collect();
-    folder.write("it.csv", &format!("{},note\n{},\n{},\"café, twice\"\n", lines[0], lines[1], lines[2]));
+    folder.write("it.csv", format!("{},note\n{},\n{},\"café, twice\"\n", lines[0], lines[1], lines[2]));
     folder.succeeds(&format!("{SWEEP} --runs 2 --to it.csv"));
     let extended = folder.read("it.csv");
     let lines: Vec<&str> = extended.lines().collect();
@@ -86,7 +86,7 @@ fn added_columns_survive_an_extension() {
 
 #[test]
 fn unreadable_file_is_refused_with_the_cause_and_left_unchanged() {
-    let folder = TempDir::new();
+    let folder = Machine::new();
     let csv = folder.succeeds(&format!("{SWEEP} --runs 1"));
     for (text, cause) in [
         (csv.replace(",30,", ",\"1,000\","), "line 2: invalid value \"1,000\" in the column nodes"),

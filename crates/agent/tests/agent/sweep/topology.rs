@@ -1,6 +1,6 @@
 //! `--topology` in `lab run`, `lab compare` and `lab sweep`.
 
-use super::TempDir;
+use crate::machine::Machine;
 use serde_json::{Value, json};
 use std::fs;
 
@@ -8,8 +8,8 @@ const LINE: &str = "from,to\nOslo,Bern\nBern,Rome\nRome,New York\n";
 
 #[test]
 fn an_edge_list_sets_the_nodes_and_names_the_links() {
-    let dir = TempDir::new();
-    dir.write("net,1.csv", &format!("{LINE}Lima,Quito\n"));
+    let dir = Machine::new();
+    dir.write("net,1.csv", format!("{LINE}Lima,Quito\n"));
     let json = dir.succeeds("run anti-entropy --topology net,1.csv --seed 0 --links -o json");
     let report: Value = serde_json::from_str(&json).expect("JSON");
     let topology = &report["topology"];
@@ -29,7 +29,7 @@ fn an_edge_list_sets_the_nodes_and_names_the_links() {
 
 #[test]
 fn unusable_topologies_are_refused_with_the_cause() {
-    let dir = TempDir::new();
+    let dir = Machine::new();
     dir.write("net.csv", LINE);
     dir.write("pair.csv", "a b");
     dir.write("bad.csv", "a,b\nc\n");
@@ -53,7 +53,7 @@ fn unusable_topologies_are_refused_with_the_cause() {
 
 #[test]
 fn a_sweep_varies_the_topology_and_can_be_extended_and_replayed() {
-    let dir = TempDir::new();
+    let dir = Machine::new();
     dir.write("net.csv", LINE);
     for file in ["csv", "jsonl"] {
         dir.succeeds(&format!("sweep push --vary topology=complete --runs 1 --to grown.{file}"));
@@ -72,12 +72,12 @@ fn a_sweep_varies_the_topology_and_can_be_extended_and_replayed() {
 
 #[test]
 fn a_changed_edge_list_is_another_experiment() {
-    let (dir, sweep) = (TempDir::new(), "sweep push --topology net.csv --to runs.csv --runs");
+    let (dir, sweep) = (Machine::new(), "sweep push --topology net.csv --to runs.csv --runs");
     dir.write("net.csv", LINE);
     dir.succeeds(&format!("{sweep} 1"));
     dir.write("net.csv", "# The same graph\nRome;New York\nBern;Oslo\nRome;Bern\n");
     dir.succeeds(&format!("{sweep} 2"));
-    dir.write("net.csv", &format!("{LINE}Oslo,Rome\n"));
+    dir.write("net.csv", format!("{LINE}Oslo,Rome\n"));
     assert!(dir.fails(&format!("{sweep} 2"), 78).contains("belongs to another sweep: topology is net.csv@"));
     assert!(dir.fails("replay runs.csv --run 0", 78).contains("the graph has changed"));
 }

@@ -1,11 +1,12 @@
 //! Real Cassandra nodes, started from the jars on Maven Central.
 
 use crate::debian::{have, may_install, run};
+use crate::machine::Agent;
 use crate::wait::Deadline;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::{Mutex, PoisonError};
 use tempfile::TempDir;
 
@@ -61,10 +62,11 @@ pub(super) fn jars() -> Result<PathBuf, String> {
 
 /// A node in a network namespace. Dropping it kills it.
 pub(super) struct Node {
+    /// Declared first, so that it ends before its directory is removed.
+    process: Option<Agent>,
     namespace: String,
     jars: PathBuf,
     dir: TempDir,
-    process: Option<Child>,
     /// The length of the log at the end of the start, which has warnings about the machine.
     startup_log_len: usize,
 }
@@ -90,7 +92,7 @@ impl Node {
         java.args(PROPERTIES.split(' ')).arg(format!("-javaagent:{}", agent.display())).arg("-Dcassandra.storagedir=data");
         java.arg(format!("-Dcassandra.config=file://{}", node.yaml().display()))
             .arg("org.apache.cassandra.service.CassandraDaemon");
-        node.process = Some(java.stdin(Stdio::null()).stderr(log.try_clone().unwrap()).stdout(log).spawn().unwrap());
+        node.process = Some(Agent::of(java.stdin(Stdio::null()).stderr(log.try_clone().unwrap()).stdout(log).spawn().unwrap()));
         node
     }
 
@@ -117,7 +119,7 @@ impl Node {
     pub(super) fn wait_until_started(&mut self) {
         let deadline = Deadline::new();
         while !self.log().contains("Startup complete") {
-            assert!(self.process.as_mut().unwrap().try_wait().unwrap().is_none(), "the node has exited: {}", self.log());
+            assert!(self.process.as_mut().unwrap().child.try_wait().unwrap().is_none(), "the node has exited: {}", self.log());
             deadline.pause(self.log());
         }
         self.startup_log_len = self.log().len();
@@ -151,14 +153,5 @@ impl Node {
             }
         }
         endpoints.into_iter().collect()
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        if let Some(process) = &mut self.process {
-            let _ = process.kill();
-            let _ = process.wait();
-        }
     }
 }

@@ -3,7 +3,7 @@
 use crate::debian::{may_install, run};
 use crate::machine::{Agent, Machine};
 use crate::share;
-use crate::wait::{self, Deadline};
+use crate::wait::{self, poll};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -93,10 +93,7 @@ impl Peer {
 
     #[track_caller]
     pub(super) fn wait_for_log(&self, text: &str) {
-        let deadline = Deadline::new();
-        while !self.log().contains(text) {
-            deadline.pause(format_args!("{text:?} in {}", self.log()));
-        }
+        poll(text, || self.log(), |log| log.contains(text));
     }
 
     /// Returns the warnings and errors of the gossip layers. A node logs them before it closes the connection that caused them.
