@@ -1,13 +1,14 @@
 //! Aggregate queries on real sockets.
 #![cfg(feature = "aggregate")]
 
+use crate::nodes::{count_live, join, named};
 use crate::wait::{TIMEOUT, until};
 use bruit::{AggregateConfig, CallError, Filter, Node, Profile, Query};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 async fn start(name: &str, load: Option<f64>) -> Node {
-    let builder = Node::bind("127.0.0.1:0").name(name).tag("zone", &name[..1]);
+    let builder = named(name).tag("zone", &name[..1]);
     // A stopped node then stays a member for longer than a query waits.
     let builder = builder.profile(Profile::Wan);
     let builder = if load.is_some() { builder.aggregate(AggregateConfig::default()) } else { builder };
@@ -25,19 +26,13 @@ async fn cluster(names: &[&str]) -> Vec<Node> {
         nodes.push(start(name, Some(f64::from(load))).await);
     }
     for node in &nodes[1..] {
-        node.join([nodes[0].local_addr().to_string()]).await.unwrap();
+        join(node, &nodes[0]).await;
     }
     for node in &nodes {
         let answered = async || node.aggregate().query(load(), Duration::from_secs(2)).await.unwrap().answered;
         until(async || answered().await as usize == names.len()).await;
     }
     nodes
-}
-
-async fn wait_for_members(nodes: &[Node], n: usize) {
-    for node in nodes {
-        until(async || node.members().await.unwrap().iter().filter(|m| m.is_live()).count() >= n).await;
-    }
 }
 
 fn load() -> Query {
@@ -64,8 +59,10 @@ async fn query_aggregates_over_all_members() {
 async fn unresponsive_members_and_those_without_the_feature_are_missing() {
     let mut nodes = cluster(&["a1", "a2", "b3"]).await;
     let without = start("c4", None).await;
-    without.join([nodes[0].local_addr().to_string()]).await.unwrap();
-    wait_for_members(&nodes, 4).await;
+    join(&without, &nodes[0]).await;
+    for node in &nodes {
+        until(async || count_live(node).await >= 4).await;
+    }
     assert!(matches!(without.aggregate().set("load", 1.0).await, Err(CallError::NoAggregate)));
     nodes.pop().unwrap().stop().await;
     let mut all = timeout(TIMEOUT, nodes[0].aggregate().query(load(), Duration::from_secs(4))).await.unwrap().unwrap();

@@ -1,5 +1,6 @@
 //! Backpressure when events are sent faster than the cluster's rate limit.
 
+use crate::nodes::{join, named};
 use crate::wait::TIMEOUT;
 use bruit::stacks::CoreConfig;
 use bruit::stacks::events::{Config, Filter};
@@ -10,10 +11,9 @@ use tokio::time::{Instant, timeout};
 async fn two(window: usize) -> [Node; 2] {
     let mut config = CoreConfig::default();
     config.events.window = window;
-    let start =
-        async |name: &str| Node::bind("127.0.0.1:0").name(name).config(config.clone()).start().await.expect("the node starts");
+    let start = async |name: &str| named(name).config(config.clone()).start().await.expect("the node starts");
     let [a, b] = [start("a").await, start("b").await];
-    b.join([a.local_addr().to_string()]).await.expect("the join succeeds");
+    join(&b, &a).await;
     [a, b]
 }
 

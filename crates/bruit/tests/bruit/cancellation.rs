@@ -1,6 +1,7 @@
 //! Every `next` that queries the node's task makes progress when each call is cancelled after one poll, as in a busy `select!`.
 
-use bruit::{Filter, Node};
+use crate::nodes::{join, named};
+use bruit::Filter;
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
@@ -29,19 +30,19 @@ fn assert_thread_safe(_: &(impl Send + Sync + Unpin)) {}
 
 #[tokio::test]
 async fn live_members() {
-    let node = Node::bind("127.0.0.1:0").name("a").start().await.unwrap();
+    let node = named("a").start().await.unwrap();
     let mut live = node.watch_members(Filter::parse(["role=web"]).unwrap());
     assert_thread_safe(&live);
     assert_eq!(retry(|| poll_once(live.next())).await.unwrap().len(), 0);
-    let web = Node::bind("127.0.0.1:0").name("b").tag("role", "web").start().await.unwrap();
-    web.join([node.local_addr().to_string()]).await.unwrap();
+    let web = named("b").tag("role", "web").start().await.unwrap();
+    join(&web, &node).await;
     assert_eq!(retry(|| poll_once(live.next())).await.unwrap().len(), 1);
 }
 
 /// More requests than the node's queue holds, from streams that are then not polled, must not block other callers.
 #[tokio::test]
 async fn abandoned_requests_do_not_block_the_node() {
-    let node = Node::bind("127.0.0.1:0").name("a").start().await.unwrap();
+    let node = named("a").start().await.unwrap();
     let mut streams: Vec<_> = (0..500).map(|_| node.watch_members(Filter::parse(["role=web"]).unwrap())).collect();
     assert!(streams.iter_mut().all(|live| poll_once(live.next()).is_pending()));
     timeout(DEADLINE, node.members()).await.unwrap().unwrap();
@@ -55,7 +56,7 @@ async fn abandoned_requests_do_not_block_the_node() {
 async fn database_watch() {
     use bruit::kv::{Config, Cursor, WatchEvent};
 
-    let node = Node::bind("127.0.0.1:0").name("a").kv(Config::default()).start().await.unwrap();
+    let node = named("a").kv(Config::default()).start().await.unwrap();
     assert!(node.kv().ready(DEADLINE).await.unwrap());
     let mut watch = node.kv().watch("", Some(Cursor::default())).await.unwrap();
     assert_thread_safe(&watch);
@@ -71,7 +72,7 @@ async fn database_watch() {
 #[cfg(feature = "aggregate")]
 #[tokio::test]
 async fn aggregate_watch() {
-    let node = Node::bind("127.0.0.1:0").name("a").aggregate(bruit::AggregateConfig::default()).start().await.unwrap();
+    let node = named("a").aggregate(bruit::AggregateConfig::default()).start().await.unwrap();
     node.aggregate().set("load", 2.0).await.unwrap();
     let mut watch = node.aggregate().watch(bruit::Query::of("load").unwrap()).await.unwrap();
     assert_thread_safe(&watch);

@@ -1,46 +1,35 @@
 //! Membership and events of the default stack, on real sockets.
 
+use crate::nodes::{join, named, start};
 use crate::ports;
-use crate::wait::{TIMEOUT, restart};
+use crate::wait::{TIMEOUT, next_event, restart};
 use bruit::{CallError, Coverage, Event, Events, Filter, JoinError, Member, Node, StartError, Status};
 use std::time::Duration;
 use tokio::time::timeout;
-
-async fn start(name: &str) -> Node {
-    Node::bind("127.0.0.1:0").name(name).start().await.expect("the node starts")
-}
-
-async fn join(node: &Node, seed: &Node) {
-    node.join([seed.local_addr().to_string()]).await.expect("the join succeeds");
-}
-
-/// Waits for the first event for which `select` returns a value.
-async fn wait<R>(events: &mut Events<Event>, mut select: impl FnMut(&Event) -> Option<R>) -> R {
-    let found = async {
-        loop {
-            let event = events.next().await.expect("the node runs");
-            if let Some(found) = select(&event) {
-                return found;
-            }
-        }
-    };
-    timeout(TIMEOUT, found).await.expect("timed out")
-}
 
 fn if_named(name: &str, member: &Member) -> Option<Member> {
     (member.record.name() == name).then(|| member.clone())
 }
 
 async fn up(events: &mut Events<Event>, name: &str) -> Member {
-    wait(events, |e| if let Event::Up(m) = e { if_named(name, m) } else { None }).await
+    next_event(events, |e| if let Event::Up(m) = e { if_named(name, m) } else { None }).await
 }
 
 async fn down(events: &mut Events<Event>, name: &str) -> Member {
-    wait(events, |e| if let Event::Down(m) = e { if_named(name, m) } else { None }).await
+    next_event(events, |e| if let Event::Down(m) = e { if_named(name, m) } else { None }).await
 }
 
 async fn delivered(events: &mut Events<Event>) -> (String, Vec<u8>) {
-    wait(events, |e| if let Event::Delivered(d) = e { Some((d.name.to_string(), d.payload.to_vec())) } else { None }).await
+    next_event(events, |e| if let Event::Delivered(d) = e { Some((d.name.to_string(), d.payload.to_vec())) } else { None }).await
+}
+
+/// Starts `a` and `b`, and joins them. Returns them with the events of `a` from before the join.
+async fn pair() -> (Node, Node, Events<Event>) {
+    let a = start("a").await;
+    let b = start("b").await;
+    let events = a.events();
+    join(&b, &a).await;
+    (a, b, events)
 }
 
 #[tokio::test]
@@ -61,12 +50,12 @@ async fn seeds_are_joined_in_the_background_and_may_include_the_node_itself() {
     let a = start("a").await;
     let mut events = a.events();
     let at = a.local_addr().to_string();
-    let b = Node::bind("127.0.0.1:0").name("b").seeds([at.clone(), "localhost:1".into()]).start().await.unwrap();
+    let b = named("b").seeds([at.clone(), "localhost:1".into()]).start().await.unwrap();
     up(&mut events, "b").await;
     a.stop().await;
     let a = restart(|| Node::bind(&at).name("a").seeds([at.clone(), b.local_addr().to_string()])).await;
     let mut events = b.events();
-    wait(&mut events, |e| if let Event::Up(m) | Event::Changed(m) = e { if_named("a", m) } else { None }).await;
+    next_event(&mut events, |e| if let Event::Up(m) | Event::Changed(m) = e { if_named("a", m) } else { None }).await;
     assert!(a.is_running());
 }
 
@@ -100,7 +89,7 @@ async fn failed_seeds_are_reported_with_name_and_address() {
     let at = ports::address();
     let port = at.rsplit(':').next().unwrap();
     let (seed, lost) = (format!("localhost:{port}"), format!("no.such.host.invalid:{port}"));
-    let node = Node::bind("127.0.0.1:0").name("a").seeds([&seed, &lost]).start().await.unwrap();
+    let node = named("a").seeds([&seed, &lost]).start().await.unwrap();
     let mut events = node.events();
     let mut contact = None;
     let mut unresolved = false;
@@ -118,9 +107,7 @@ async fn failed_seeds_are_reported_with_name_and_address() {
 /// A ping returns the round-trip time of a live member, and `None` for a stopped one.
 #[tokio::test]
 async fn a_member_can_be_pinged() {
-    let (a, b) = (start("a").await, start("b").await);
-    let mut events = a.events();
-    join(&b, &a).await;
+    let (a, b, mut events) = pair().await;
     up(&mut events, "b").await;
     assert!(a.ping("b").await.unwrap().is_some_and(|rtt| rtt < TIMEOUT));
     b.stop().await;
@@ -135,7 +122,7 @@ async fn filtered_event_reaches_only_matching_members() {
     join(&c, &a).await;
     let (mut at_a, mut at_c) = (a.events(), c.events());
     c.set_tags([("role", "web")]).await.unwrap();
-    wait(&mut at_a, |e| if let Event::Changed(m) = e { if_named("c", m) } else { None }).await;
+    next_event(&mut at_a, |e| if let Event::Changed(m) = e { if_named("c", m) } else { None }).await;
     assert_eq!(a.member("c").await.unwrap().unwrap().record.tags().get("role"), Some("web"));
     a.event_to(Filter::parse(["role=w*"]).unwrap(), "reload", b"").await.unwrap();
     a.event("all", b"").await.unwrap();
@@ -145,9 +132,7 @@ async fn filtered_event_reaches_only_matching_members() {
 
 #[tokio::test]
 async fn crash_and_restart_are_detected() {
-    let (a, b) = (start("a").await, start("b").await);
-    let mut events = a.events();
-    join(&b, &a).await;
+    let (a, b, mut events) = pair().await;
     let before = up(&mut events, "b").await;
     let at = b.local_addr().to_string();
     b.stop().await;
@@ -161,9 +146,7 @@ async fn crash_and_restart_are_detected() {
 
 #[tokio::test]
 async fn dropping_the_last_handle_stops_the_node() {
-    let (a, b) = (start("a").await, start("b").await);
-    let mut events = a.events();
-    join(&b, &a).await;
+    let (_a, b, mut events) = pair().await;
     up(&mut events, "b").await;
     drop(b.clone());
     assert!(b.is_running());
@@ -173,12 +156,10 @@ async fn dropping_the_last_handle_stops_the_node() {
 
 #[tokio::test]
 async fn graceful_leave_is_reported_as_left() {
-    let (a, b) = (start("a").await, start("b").await);
-    let mut events = a.events();
-    join(&b, &a).await;
+    let (_a, b, mut events) = pair().await;
     b.leave().await.unwrap();
     assert!(!b.is_running());
-    let left = wait(&mut events, |e| match e {
+    let left = next_event(&mut events, |e| match e {
         Event::Left(m) => if_named("b", m),
         Event::Down(m) => panic!("{} is down", m.record.name()),
         _ => None,
@@ -189,9 +170,7 @@ async fn graceful_leave_is_reported_as_left() {
 
 #[tokio::test]
 async fn force_leave_prunes_a_failed_member() {
-    let (a, b) = (start("a").await, start("b").await);
-    let mut events = a.events();
-    join(&b, &a).await;
+    let (a, b, mut events) = pair().await;
     b.stop().await;
     down(&mut events, "b").await;
     a.force_leave("b", true).await.unwrap();
@@ -237,7 +216,7 @@ async fn errors_name_the_value_and_the_remedy() {
 #[tokio::test]
 async fn nodes_with_different_labels_cannot_join() {
     let (a, b) = (start("a").await, start("b").await);
-    let c = Node::bind("127.0.0.1:0").name("c").label("other").start().await.unwrap();
+    let c = named("c").label("other").start().await.unwrap();
     join(&b, &a).await;
     assert!(timeout(TIMEOUT, c.join([a.local_addr().to_string()])).await.expect("timed out").is_err());
     assert_eq!(a.members().await.unwrap().len(), 2);
@@ -277,9 +256,8 @@ async fn event_wait_reports_covered_and_missing_members() {
 
 #[tokio::test]
 async fn a_member_that_leaves_right_after_joining_has_both_entries() {
-    let start = async |name: &str| bruit::Node::bind("127.0.0.1:0").name(name).start().await.unwrap();
     let (seed, member) = (start("seed").await, start("member").await);
-    member.join([seed.local_addr().to_string()]).await.unwrap();
+    join(&member, &seed).await;
     member.leave().await.unwrap();
     let changes: Vec<_> = seed.history().await.unwrap().iter().map(|entry| entry.what).collect();
     // On a stalled machine the leave may give up before it has handed its entry over.

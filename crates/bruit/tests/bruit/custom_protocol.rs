@@ -1,8 +1,9 @@
 //! A custom protocol alongside the default stack, on real sockets.
 
+use crate::nodes::named;
 use crate::wait::TIMEOUT;
+use bruit::Notification;
 use bruit::proto::{Change, Context, Malformed, Origin, PeerId, Protocol, Reader, Wire};
-use bruit::{Node, Notification};
 use tokio::time::timeout;
 
 /// Greets each peer that comes up, and emits the sender of each greeting.
@@ -45,18 +46,17 @@ impl Protocol for Greet {
 
 #[tokio::test]
 async fn custom_protocol_runs_alongside_the_default_stack() {
-    let builder = |name| Node::bind("127.0.0.1:0").name(name);
-    let one = builder("one").custom_protocol("greet", |_| Greet::default()).start().await.unwrap();
+    let one = named("one").custom_protocol("greet", |_| Greet::default()).start().await.unwrap();
     let mut greetings = one.custom_protocol::<Greet>().expect("the protocol was added").events();
     let seed = [one.local_addr().to_string()];
-    let two = builder("two").custom_protocol("greet", |_| Greet::default()).seeds(seed.clone()).start().await.unwrap();
+    let two = named("two").custom_protocol("greet", |_| Greet::default()).seeds(seed.clone()).start().await.unwrap();
     let greeted = timeout(TIMEOUT, greetings.next()).await.expect("two greets");
     assert_eq!(greeted, Some(Notification::Event(PeerId::named("two"))));
     let custom = two.custom_protocol::<Greet>().unwrap();
     assert_eq!(custom.command(|greet, cx| (greet.greeted, cx.peers.len())).await.unwrap(), (1, 1));
 
     // A node without the custom protocol is an ordinary member, and the built-in protocols are unaffected.
-    let plain = builder("plain").seeds(seed).start().await.unwrap();
+    let plain = named("plain").seeds(seed).start().await.unwrap();
     assert!(plain.custom_protocol::<Greet>().is_none());
     timeout(TIMEOUT, plain.join(&[one.local_addr().to_string()])).await.unwrap().unwrap();
     one.event("deploy", b"v2").await.unwrap();

@@ -1,8 +1,9 @@
 //! Restarts, locking and corruption of a node's data directory.
 
+use crate::nodes::named;
 use crate::programs::example;
-use crate::wait::{TIMEOUT, restart};
-use bruit::{Event, Events, Node, Operation, StartError, Status};
+use crate::wait::{TIMEOUT, next_event, restart, until_event, until_that};
+use bruit::{Event, Node, Operation, StartError, Status};
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
@@ -33,29 +34,7 @@ impl Drop for Dir {
 }
 
 async fn start(dir: &Dir, name: &str) -> Node {
-    Node::bind("127.0.0.1:0").name(name).data_dir(dir.of(name)).start().await.expect("the node starts")
-}
-
-async fn wait<R>(events: &mut Events<Event>, mut select: impl FnMut(&Event) -> Option<R>) -> R {
-    let found = async {
-        loop {
-            let event = events.next().await.expect("the node runs");
-            if let Some(found) = select(&event) {
-                return found;
-            }
-        }
-    };
-    timeout(TIMEOUT, found).await.expect("timed out")
-}
-
-/// Polls until `done` returns true, and panics with `what` on timeout.
-async fn until<F: Future<Output = bool>>(description: &str, mut done: impl FnMut() -> F) {
-    let holds = async {
-        while !done().await {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    };
-    timeout(TIMEOUT, holds).await.unwrap_or_else(|_| panic!("{description}"));
+    named(name).data_dir(dir.of(name)).start().await.expect("the node starts")
 }
 
 async fn alive(node: &Node) -> usize {
@@ -78,12 +57,12 @@ async fn three_nodes(dir: &Dir) -> [Node; 3] {
         node.on_behalf_of("alice").join([nodes[0].local_addr().to_string()]).await.expect("the join succeeds");
     }
     for node in &nodes {
-        until("all members are alive", || async { alive(node).await == 3 }).await;
-        until("both joins are recorded", || async { names(node).await.len() == 2 }).await;
+        until_that("all members are alive", || async { alive(node).await == 3 }).await;
+        until_that("both joins are recorded", || async { names(node).await.len() == 2 }).await;
         // An entry from a peer is listed before it is on disk.
         let is_persisted =
             || async { node.handle().inspect(|full| full.history().is_quiet()).await.expect("the node is running") };
-        until("the history is persisted", is_persisted).await;
+        until_that("the history is persisted", is_persisted).await;
     }
     nodes
 }
@@ -99,13 +78,13 @@ async fn restart_restores_state_and_rejoins_without_seeds() {
     let b = start(&dir, "b").await;
     assert_eq!(names(&b).await, history, "the history is restored from disk");
     assert!(b.damage().is_none());
-    wait(&mut events, |e| matches!(e, Event::Changed(m) | Event::Up(m) if m.record.name() == "b").then_some(())).await;
-    until("the restarted node sees all members", || async { alive(&b).await == 3 }).await;
+    until_event(&mut events, |e| matches!(e, Event::Changed(m) | Event::Up(m) if m.record.name() == "b")).await;
+    until_that("the restarted node sees all members", || async { alive(&b).await == 3 }).await;
     let is_current = || async {
         let member = a.member("b").await.unwrap().unwrap();
         member.incarnation > before && member.record.addresses() == b.advertised()
     };
-    until("the other member has the new record too", is_current).await;
+    until_that("the other member has the new record too", is_current).await;
 }
 
 #[tokio::test]
@@ -115,8 +94,8 @@ async fn events_sent_while_a_node_was_down_are_delivered_once() {
     let delivered_name = |event: &Event| if let Event::Delivered(event) = event { Some(event.name.to_string()) } else { None };
     let mut events = b.events();
     a.event("before", b"").await.unwrap();
-    assert_eq!(wait(&mut events, delivered_name).await, "before");
-    until("the event id is persisted", || async {
+    assert_eq!(next_event(&mut events, delivered_name).await, "before");
+    until_that("the event id is persisted", || async {
         let table = std::fs::read(dir.of("b").join("table")).unwrap_or_default();
         let id = a.recent_events().await.unwrap().events[0].event.stamp.id;
         table.windows(12).any(|w| w[..8] == id.origin.0.to_be_bytes() && w[8..] == id.serial.to_be_bytes())
@@ -126,9 +105,9 @@ async fn events_sent_while_a_node_was_down_are_delivered_once() {
     c.event("meanwhile", b"").await.unwrap();
     let b = start(&dir, "b").await;
     let mut events = b.events();
-    assert_eq!(wait(&mut events, delivered_name).await, "meanwhile");
+    assert_eq!(next_event(&mut events, delivered_name).await, "meanwhile");
     c.event("after", b"").await.unwrap();
-    assert_eq!(wait(&mut events, delivered_name).await, "after");
+    assert_eq!(next_event(&mut events, delivered_name).await, "after");
 }
 
 #[tokio::test]
@@ -137,7 +116,7 @@ async fn full_cluster_restart_needs_no_seeds() {
     let nodes = three_nodes(&dir).await;
     let at: Vec<_> = nodes.iter().map(Node::local_addr).collect();
     // The member list is persisted every second or two.
-    until("the member lists are persisted", || async {
+    until_that("the member lists are persisted", || async {
         let tables = ["a", "b", "c"].map(|name| std::fs::read(dir.of(name).join("table")).unwrap_or_default());
         let port = |i: usize| at[i].port().to_be_bytes();
         let knows = |i: usize, j: usize| i == j || tables[i].windows(6).any(|w| w[..4] == [127, 0, 0, 1] && w[4..] == port(j));
@@ -152,7 +131,7 @@ async fn full_cluster_restart_needs_no_seeds() {
         restarted.push(restart(|| Node::bind(at.to_string()).name(name).data_dir(dir.of(name))).await);
     }
     for node in &restarted {
-        until("the cluster converges", || async { alive(node).await == 3 }).await;
+        until_that("the cluster converges", || async { alive(node).await == 3 }).await;
         assert_eq!(names(node).await.len(), 2);
     }
 }
@@ -163,9 +142,9 @@ async fn history_entries_outlive_the_node_that_recorded_them() {
     let [a, b, c] = three_nodes(&dir).await;
     assert!(names(&a).await.iter().all(|line| line.ends_with("alice")));
     c.on_behalf_of("bob@desk").leave().await.unwrap();
-    until("the leave entry is replicated", || async { names(&a).await.contains(&"leave c bob@desk".into()) }).await;
+    until_that("the leave entry is replicated", || async { names(&a).await.contains(&"leave c bob@desk".into()) }).await;
     a.force_leave("c", true).await.unwrap();
-    until("the entries replicate", || async { names(&b).await.contains(&"prune c a".into()) }).await;
+    until_that("the entries replicate", || async { names(&b).await.contains(&"prune c a".into()) }).await;
     assert_eq!(names(&a).await, names(&b).await);
     assert!(a.force_leave("unknown", false).await.is_err());
     assert_eq!(names(&a).await.len(), 4, "a refused action is not recorded");
@@ -175,7 +154,7 @@ async fn history_entries_outlive_the_node_that_recorded_them() {
 async fn data_directory_is_locked_exclusively() {
     let dir = Dir::new();
     let a = start(&dir, "a").await;
-    let second = Node::bind("127.0.0.1:0").name("a").data_dir(dir.of("a")).start().await;
+    let second = named("a").data_dir(dir.of("a")).start().await;
     let error = second.expect_err("the directory is locked");
     assert!(matches!(error, StartError::DataInUse { .. }), "{error:?}");
     assert!(error.to_string().contains(&format!("locked by process {}", std::process::id())), "{error}");
@@ -191,7 +170,7 @@ async fn a_damaged_table_is_reported_and_set_aside_and_the_node_runs() {
         let appended = a.handle().command(move |full, cx| full.append(cx, Operation::Join, &format!("n{i}"), "ops")).await;
         appended.unwrap().unwrap();
         // Batches that are written together share one record.
-        until("it is stored", || async { names(&a).await.len() == i + 1 }).await;
+        until_that("it is stored", || async { names(&a).await.len() == i + 1 }).await;
     }
     a.stop().await;
     let table = dir.of("a").join("table");
@@ -244,7 +223,7 @@ async fn data_from_a_later_version_is_refused_and_left_unchanged() {
         std::fs::create_dir(&path).unwrap();
         case.iter().for_each(|(name, bytes)| std::fs::write(path.join(name), bytes).unwrap());
         let before = files(&path);
-        let error = Node::bind("127.0.0.1:0").name("a").data_dir(&path).start().await.expect_err("the format is unsupported");
+        let error = named("a").data_dir(&path).start().await.expect_err("the format is unsupported");
         assert!(matches!(error, StartError::DataLater { .. }) && error.to_string().contains("format 1"), "case {i}: {error}");
         assert_eq!(files(&path), before, "case {i}");
     }
@@ -281,7 +260,7 @@ async fn unusable_directory_is_named_in_the_error() {
     let dir = Dir::new();
     std::fs::create_dir_all(&dir.0).unwrap();
     std::fs::write(dir.of("a"), b"a file").unwrap();
-    let error = Node::bind("127.0.0.1:0").name("a").data_dir(dir.of("a")).start().await.expect_err("the path is a file");
+    let error = named("a").data_dir(dir.of("a")).start().await.expect_err("the path is a file");
     assert!(matches!(error, StartError::Data { .. }) && error.to_string().contains(dir.of("a").to_str().unwrap()), "{error}");
 }
 
@@ -332,7 +311,7 @@ async fn loading_does_not_block_the_runtime() {
     // Opening a named pipe blocks until it has a writer.
     let log = dir.of("a").join("kv");
     assert!(Command::new("mkfifo").arg(&log).status().unwrap().success());
-    let starting = Node::bind("127.0.0.1:0").name("a").data_dir(dir.of("a")).open().await.expect("nothing is read yet");
+    let starting = named("a").data_dir(dir.of("a")).open().await.expect("nothing is read yet");
     let started = tokio::spawn(starting.start());
     tokio::task::yield_now().await;
     drop(std::fs::File::options().write(true).open(&log).unwrap());
@@ -346,7 +325,7 @@ async fn store_refuses_writes_while_any_log_is_missing() {
     use bruit::kv::{Config, Refused};
     let check = async |log: &str| {
         let dir = Dir::new();
-        let node = Node::bind("127.0.0.1:0").name("a").data_dir(dir.of("a")).kv(Config::default()).start().await.unwrap();
+        let node = named("a").data_dir(dir.of("a")).kv(Config::default()).start().await.unwrap();
         assert!(node.kv().ready(TIMEOUT).await.unwrap());
         node.kv().put("k", "old").await.unwrap();
         std::fs::rename(dir.of("a").join(log), dir.of("moved")).unwrap();
@@ -354,12 +333,7 @@ async fn store_refuses_writes_while_any_log_is_missing() {
         assert!(matches!(node.kv().put("k", "new").await, Err(CallError::Kv(Refused::Disk))), "{log}");
         assert!(matches!(node.kv().delete("k").await, Err(CallError::Kv(Refused::Disk))), "{log}");
         std::fs::rename(dir.of("moved"), dir.of("a").join(log)).unwrap();
-        let recovered = async {
-            while node.kv().put("k", "new").await.is_err() {
-                tokio::time::sleep(Duration::from_millis(20)).await;
-            }
-        };
-        timeout(TIMEOUT, recovered).await.expect("writes are accepted again");
+        until_that("writes are accepted again", async || node.kv().put("k", "new").await.is_ok()).await;
         node.stop().await;
     };
     tokio::join!(check("table"), check("kv"));
@@ -371,7 +345,7 @@ async fn shared_key_is_acknowledged_only_once_it_is_on_disk() {
     use bruit::CallError;
     use bruit::kv::{Config, Refused};
     let dir = Dir::new();
-    let builder = Node::bind("127.0.0.1:0").name("a").data_dir(dir.of("a")).state(bruit::StateConfig::default());
+    let builder = named("a").data_dir(dir.of("a")).state(bruit::StateConfig::default());
     let node = builder.kv(Config::default()).start().await.unwrap();
     assert!(node.kv().ready(TIMEOUT).await.unwrap());
     node.state().set_in("ns", "k", "stored-value").await.unwrap();

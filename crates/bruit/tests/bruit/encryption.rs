@@ -1,9 +1,9 @@
 //! Encryption on real sockets: admission by key, key rotation and key files.
 
-use crate::wait::TIMEOUT;
+use crate::nodes::named;
+use crate::wait::until_event;
 use bruit::{CallError, Encrypt, Event, Events, JoinError, KeyFileError, KeyRing, Node, StartError, read_keys};
 use std::path::PathBuf;
-use tokio::time::timeout;
 
 fn keys(bytes: &[u8]) -> KeyRing {
     let lines: Vec<String> = bytes.iter().map(|b| format!("{b:02x}").repeat(32)).collect();
@@ -11,7 +11,7 @@ fn keys(bytes: &[u8]) -> KeyRing {
 }
 
 async fn start(name: &str, ring: KeyRing) -> Node {
-    Node::bind("127.0.0.1:0").name(name).keys(ring).start().await.expect("the node starts")
+    named(name).keys(ring).start().await.expect("the node starts")
 }
 
 async fn join(node: &Node, through: &Node) -> Result<(), JoinError> {
@@ -19,8 +19,7 @@ async fn join(node: &Node, through: &Node) -> Result<(), JoinError> {
 }
 
 async fn delivered(events: &mut Events<Event>, name: &str) {
-    let received = async { while !matches!(events.next().await, Some(Event::Delivered(event)) if *event.name == *name) {} };
-    timeout(TIMEOUT, received).await.expect("the event is delivered");
+    until_event(events, |e| matches!(e, Event::Delivered(event) if *event.name == *name)).await;
 }
 
 /// Writes a temporary file and returns its path.
@@ -39,7 +38,7 @@ async fn only_nodes_with_the_key_can_join() {
     delivered(&mut events, "deploy").await;
 
     let outsider = start("outsider", keys(&[8])).await;
-    let bare = Node::bind("127.0.0.1:0").name("bare").start().await.unwrap();
+    let bare = named("bare").start().await.unwrap();
     for node in [&outsider, &bare] {
         assert!(matches!(join(node, &one).await, Err(JoinError::Unreachable { .. })));
         assert_eq!(node.members().await.unwrap().len(), 1);
@@ -59,7 +58,7 @@ async fn only_nodes_with_the_key_can_join() {
 async fn running_cluster_enables_encryption_and_rotates_keys() {
     let mut nodes = Vec::new();
     for name in ["one", "two", "three"] {
-        nodes.push(Node::bind("127.0.0.1:0").name(name).start().await.unwrap());
+        nodes.push(named(name).start().await.unwrap());
     }
     for node in &nodes[1..] {
         join(node, &nodes[0]).await.unwrap();

@@ -1,6 +1,7 @@
 //! Request forwarding with owners that are slow, unresponsive or at the wrong address.
 #![cfg(feature = "forward")]
 
+use crate::nodes::named;
 use crate::wait::TIMEOUT;
 use axum::Router;
 use axum::body::{Body, to_bytes};
@@ -24,8 +25,8 @@ struct Pair {
 
 impl Pair {
     async fn start(b_serves: SocketAddr) -> Pair {
-        let a = Node::bind("127.0.0.1:0").name("a").ring(Config::default()).start().await.unwrap();
-        let b = Node::bind("127.0.0.1:0").name("b").seeds([a.local_addr().to_string()]);
+        let a = named("a").ring(Config::default()).start().await.unwrap();
+        let b = named("b").seeds([a.local_addr().to_string()]);
         let b = b.ring(Config { serves: Some(b_serves), ..Config::default() }).start().await.unwrap();
         for node in [&a, &b] {
             node.ring().set_status(RingStatus::Ready).await.unwrap();
@@ -99,7 +100,7 @@ async fn a_lost_syn_does_not_move_a_request() {
 async fn a_request_that_reaches_another_node_or_cluster_is_not_served() {
     for (name, label) in [("c", ""), ("b", "other")] {
         let (listener, at) = listen().await;
-        let other = Node::bind("127.0.0.1:0").name(name).label(label).ring(Config::default()).start().await.unwrap();
+        let other = named(name).label(label).ring(Config::default()).start().await.unwrap();
         other.ring().set_status(RingStatus::Ready).await.unwrap();
         let app = Router::new().fallback(async || "other").layer(Forward::new(&other).unwrap());
         tokio::spawn(axum::serve(listener, app).into_future());

@@ -1,7 +1,8 @@
 //! The key-value store on real sockets and disks.
 #![cfg(feature = "kv")]
 
-use crate::wait::TIMEOUT;
+use crate::nodes::{join, named};
+use crate::wait::{TIMEOUT, until_that};
 use bruit::kv::{Config, Expected, Refused, WatchEvent, Write};
 use bruit::{CallError, Node};
 use std::path::Path;
@@ -9,7 +10,7 @@ use std::time::Duration;
 
 async fn start(name: &str, seeds: &[&Node], dir: Option<&Path>) -> Node {
     let seeds: Vec<String> = seeds.iter().map(|node| node.local_addr().to_string()).collect();
-    let mut builder = Node::bind("127.0.0.1:0").name(name).seeds(seeds).kv(Config::default());
+    let mut builder = named(name).seeds(seeds).kv(Config::default());
     if let Some(dir) = dir {
         builder = builder.data_dir(dir);
     }
@@ -100,7 +101,7 @@ async fn a_node_that_joins_after_its_start_is_ready_only_with_the_data() {
     a.kv().write((0..500).fold(Write::new(), |write, i| write.put(format!("k/{i}"), vec![0; 2000]))).await.unwrap();
     for i in 0..5 {
         let b = start(&format!("b{i}"), &[], None).await;
-        b.join([a.local_addr().to_string()]).await.unwrap();
+        join(&b, &a).await;
         let early = b.kv().get("k/7").await;
         assert!(matches!(early, Ok(Some(_)) | Err(CallError::Kv(Refused::NotWhole))), "{early:?}");
         assert!(b.kv().ready(TIMEOUT).await.unwrap());
@@ -125,18 +126,12 @@ async fn a_leave_hands_unreplicated_writes_over() {
 #[cfg(feature = "aggregate")]
 #[tokio::test]
 async fn nodes_with_and_without_explicit_state_interoperate() {
-    let with =
-        |name: &str| Node::bind("127.0.0.1:0").name(name).kv(Config::default()).aggregate(bruit::AggregateConfig::default());
+    let with = |name: &str| named(name).kv(Config::default()).aggregate(bruit::AggregateConfig::default());
     let agent = with("agent").state(bruit::StateConfig::default()).start().await.unwrap();
     agent.kv().put("k", "v").await.unwrap();
     let program = with("program").seeds([agent.local_addr().to_string()]).start().await.unwrap();
     assert!(program.kv().ready(TIMEOUT).await.unwrap());
     assert!(program.kv().get("k").await.unwrap().is_some());
     let is_included = || agent.handle().inspect(|full| full.runs_aggregation(bruit::PeerId::named("program")));
-    let included = async {
-        while !is_included().await.unwrap() {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    };
-    tokio::time::timeout(TIMEOUT, included).await.expect("aggregates include the program");
+    until_that("aggregates include the program", async || is_included().await.unwrap()).await;
 }

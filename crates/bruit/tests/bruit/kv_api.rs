@@ -1,6 +1,7 @@
 //! Write options, conditions, delete by prefix and watches of the database.
 #![cfg(feature = "kv")]
 
+use crate::nodes::{join, named};
 use bruit::kv::{Config, Cursor, DeletePrefix, Expected, InvalidWrite, Refused, Version, Versions, Watch, WatchEvent, Write};
 use bruit::{CallError, Node};
 use std::collections::BTreeSet;
@@ -11,7 +12,7 @@ const DEADLINE: Duration = Duration::from_secs(60);
 const HOUR: Duration = Duration::from_secs(3600);
 
 async fn start(name: &str) -> Node {
-    let node = Node::bind("127.0.0.1:0").name(name).kv(Config::default()).start().await.unwrap();
+    let node = named(name).kv(Config::default()).start().await.unwrap();
     assert!(node.kv().ready(DEADLINE).await.unwrap());
     node
 }
@@ -147,11 +148,11 @@ async fn a_watch_waits_until_the_node_is_synced() {
     let a = start("a").await;
     let all = fill(&a, "a/", 1500).await;
     let silent = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
-    let builder = Node::bind("127.0.0.1:0").name("b").seeds([silent.local_addr().unwrap().to_string()]);
+    let builder = named("b").seeds([silent.local_addr().unwrap().to_string()]);
     let b = builder.kv(Config { alone: HOUR, ..Config::default() }).start().await.unwrap();
     let mut watch = b.kv().watch("a/", Some(Cursor::default())).await.unwrap();
     assert!(timeout(Duration::from_millis(200), watch.next()).await.is_err());
-    b.join([a.local_addr().to_string()]).await.unwrap();
+    join(&b, &a).await;
     let mut keys = BTreeSet::new();
     until_caught(&mut watch, &mut keys).await;
     assert_eq!(keys, all);
@@ -163,7 +164,7 @@ async fn a_snapshot_restarts_if_the_node_synced_again_meanwhile() {
     let all = fill(&a, "a/", 1500).await;
     let mut watch = b.kv().watch("a/", Some(Cursor::default())).await.unwrap();
     assert_eq!(next(&mut watch).await, WatchEvent::Gap);
-    b.join([a.local_addr().to_string()]).await.unwrap();
+    join(&b, &a).await;
     let filled = async {
         while b.kv().status().await.unwrap().keys < all.len() {
             sleep(Duration::from_millis(5)).await;

@@ -1,12 +1,13 @@
 //! Member watches and direct messages.
 
+use crate::nodes::{join, named};
 use crate::wait::TIMEOUT;
 use bruit::{CallError, Filter, KeyRing, Node, PeerId, Undelivered};
 use tokio::time::timeout;
 
 #[tokio::test]
 async fn member_watch_reports_changes() {
-    let start = async |name: &str, role: &str| Node::bind("127.0.0.1:0").name(name).tag("role", role).start().await.unwrap();
+    let start = async |name: &str, role: &str| named(name).tag("role", role).start().await.unwrap();
     let (a, b, c) = (start("a", "db").await, start("b", "web").await, start("c", "web").await);
     let mut live = a.watch_members(Filter::parse(["role=web"]).unwrap());
     let mut expect_members = async |names: &[&str]| {
@@ -19,7 +20,7 @@ async fn member_watch_reports_changes() {
     };
     expect_members(&[]).await;
     for node in [&b, &c] {
-        node.join([a.local_addr().to_string()]).await.unwrap();
+        join(node, &a).await;
     }
     expect_members(&["b", "c"]).await;
     b.set_tags([("role", "db")]).await.unwrap();
@@ -32,9 +33,9 @@ async fn member_watch_reports_changes() {
 
 #[tokio::test]
 async fn direct_message_is_acknowledged_only_once_it_is_in_the_inbox() {
-    let start = async |name: &str| Node::bind("127.0.0.1:0").name(name).keys(KeyRing::generate([1; 32])).start().await.unwrap();
+    let start = async |name: &str| named(name).keys(KeyRing::generate([1; 32])).start().await.unwrap();
     let (a, b) = (start("a").await, start("b").await);
-    a.join([b.local_addr().to_string()]).await.unwrap();
+    join(&a, &b).await;
     let send = async |to: &str, bytes: usize| match a.send_to(PeerId::named(to), vec![7; bytes]).await {
         Ok(()) => None,
         Err(CallError::Undelivered(why)) => Some(why),

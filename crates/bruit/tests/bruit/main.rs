@@ -17,6 +17,7 @@ mod kv_api;
 mod lifecycle;
 mod live;
 mod multicast;
+mod nodes;
 mod ports;
 mod programs;
 mod query;

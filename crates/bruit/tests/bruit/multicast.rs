@@ -1,6 +1,7 @@
 //! Events over IP multicast on real sockets: one datagram per link, with gossip as the fallback.
 
-use crate::wait::TIMEOUT;
+use crate::nodes::{count_live, join};
+use crate::wait::{TIMEOUT, next_event};
 use bruit::{Event, Events, KeyRing, Node, StartError};
 use std::net::{Ipv4Addr, SocketAddr};
 use tokio::time::timeout;
@@ -24,13 +25,13 @@ async fn cluster(n: usize, group: SocketAddr, keys: Option<KeyRing>) -> Vec<Node
         }
         let node = node.start().await.expect("the node starts");
         if let Some(first) = nodes.first() {
-            node.join([first.local_addr().to_string()]).await.expect("the join succeeds");
+            join(&node, first).await;
         }
         nodes.push(node);
     }
     for node in &nodes {
         let mut events = node.events();
-        while node.members().await.unwrap().iter().filter(|m| m.is_live()).count() < n {
+        while count_live(node).await < n {
             timeout(TIMEOUT, events.next()).await.expect("the cluster converges");
         }
     }
@@ -39,14 +40,7 @@ async fn cluster(n: usize, group: SocketAddr, keys: Option<KeyRing>) -> Vec<Node
 
 /// Waits for the next delivered event and returns its hop count.
 async fn delivered(events: &mut Events<Event>) -> u8 {
-    let received = async {
-        loop {
-            if let Some(Event::Delivered(event)) = events.next().await {
-                break event.hop;
-            }
-        }
-    };
-    timeout(TIMEOUT, received).await.expect("the event is delivered")
+    next_event(events, |e| if let Event::Delivered(event) = e { Some(event.hop) } else { None }).await
 }
 
 /// Eight nodes are in the multicast group, and one is not.

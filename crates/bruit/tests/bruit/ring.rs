@@ -1,7 +1,8 @@
 //! Key ownership in the hash ring, on real sockets.
 #![cfg(feature = "ring")]
 
-use crate::wait::TIMEOUT;
+use crate::nodes::{join, named};
+use crate::wait::{TIMEOUT, until_event};
 use bruit::ring::{Config, Health, OnCrash, RingSnapshot, RingStatus, Route, SLOTS};
 use bruit::{CallError, Event, Node, PeerId};
 use std::collections::BTreeSet;
@@ -11,7 +12,7 @@ use tokio::time::{sleep, timeout};
 
 async fn start(name: &str, seed: Option<&Node>) -> Node {
     let seeds = seed.map(|node| node.local_addr().to_string());
-    let builder = Node::bind("127.0.0.1:0").name(name).tag("zone", &name[..1]).seeds(seeds);
+    let builder = named(name).tag("zone", &name[..1]).seeds(seeds);
     builder.ring(Config { serves: Some(([0, 0, 0, 0], 80).into()), ..Config::default() }).start().await.unwrap()
 }
 
@@ -104,8 +105,8 @@ async fn leave_abandons_a_handover_after_its_timeout() {
 async fn members_without_the_ring_own_nothing() {
     let a = start("a1", None).await;
     a.ring().set_status(RingStatus::Ready).await.unwrap();
-    let plain = Node::bind("127.0.0.1:0").name("plain").start().await.unwrap();
-    plain.join([a.local_addr().to_string()]).await.unwrap();
+    let plain = named("plain").start().await.unwrap();
+    join(&plain, &a).await;
     assert!(matches!(plain.ring().route("user-17"), Err(CallError::NoRing)));
     assert!(agree(&[&a]).iter().all(|owner| owner == "a1"));
 }
@@ -114,10 +115,8 @@ async fn members_without_the_ring_own_nothing() {
 async fn lone_node_reports_its_health_and_drain_meets_its_deadline() {
     let a = start("a1", None).await;
     let mut events = a.events();
-    let mut expect_health = async |health: Health| {
-        let reported = async { while !matches!(events.next().await.unwrap(), Event::Ring(reported) if reported == health) {} };
-        timeout(TIMEOUT, reported).await.expect("timed out");
-    };
+    let mut expect_health =
+        async |health: Health| until_event(&mut events, |e| matches!(e, Event::Ring(reported) if *reported == health)).await;
     a.ring().set_status(RingStatus::Ready).await.unwrap();
     expect_health(Health::Alone).await;
     let b = start("b1", Some(&a)).await;
@@ -133,7 +132,7 @@ async fn lone_node_reports_its_health_and_drain_meets_its_deadline() {
 #[tokio::test]
 async fn a_restart_moves_no_slot_that_is_held() {
     let start = async |name: &str, seed: Option<&Node>| {
-        let node = Node::bind("127.0.0.1:0").name(name).seeds(seed.map(|node| node.local_addr().to_string()));
+        let node = named(name).seeds(seed.map(|node| node.local_addr().to_string()));
         node.ring(Config { on_crash: OnCrash::Hold, ..Config::default() }).start().await.unwrap()
     };
     let a = start("a", None).await;
@@ -173,7 +172,7 @@ async fn a_layer_handles_its_own_keys_and_forwards_the_others() {
     let server = async |name: &'static str| {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let config = Config { serves: listener.local_addr().ok(), ..Config::default() };
-        let node = Node::bind("127.0.0.1:0").name(name).ring(config).start().await.unwrap();
+        let node = named(name).ring(config).start().await.unwrap();
         let app = Router::new().route("/", get(move || async move { name })).route("/slow", get(|| sleep(TIMEOUT)));
         let app = app.layer(Forward::new(&node).unwrap().timeout(Duration::from_secs(10)));
         tokio::spawn(axum::serve(listener, app.clone()).into_future());
@@ -181,7 +180,7 @@ async fn a_layer_handles_its_own_keys_and_forwards_the_others() {
         (node, app)
     };
     let ((a, mut app), (b, _)) = (server("a").await, server("b").await);
-    b.join([a.local_addr().to_string()]).await.unwrap();
+    join(&b, &a).await;
     wait_for_ring(&[&a, &b], has_owners(&["a", "b"])).await;
     let mut ask = async |path: &str, headers: &[(&str, &str)]| {
         let request = headers.iter().fold(Request::get(path), |request, (name, value)| request.header(*name, *value));

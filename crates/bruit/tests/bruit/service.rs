@@ -8,19 +8,19 @@ mod catalog;
 #[cfg(feature = "testkit")]
 mod simulated;
 
+use crate::nodes::named;
+use crate::wait::TIMEOUT;
 use bruit::service::{InvalidService, MAX_SERVICES_PER_NODE, Resolved, Service, ServiceError, ServiceWatch, Status};
 use bruit::{Membership, Node, StartError, StateConfig};
 use std::time::Duration;
 use tokio::time::timeout;
-
-const DEADLINE: Duration = Duration::from_secs(120);
 
 fn web() -> Service {
     Service::new("web", 8080).unwrap()
 }
 
 async fn next(watch: &mut ServiceWatch) -> Option<Result<Resolved, ServiceError>> {
-    timeout(DEADLINE, watch.next()).await.expect("the watch reports a change")
+    timeout(TIMEOUT, watch.next()).await.expect("the watch reports a change")
 }
 
 /// Waits until the watch reports a current list with exactly these nodes.
@@ -31,14 +31,14 @@ async fn wait_for(watch: &mut ServiceWatch, nodes: &[&str]) {
 
 #[tokio::test]
 async fn watch_follows_registrations_status_changes_and_leaves() {
-    let one = Node::bind("127.0.0.1:0").name("one").service(web().with_tag("v", "2").unwrap()).start().await.unwrap();
+    let one = named("one").service(web().with_tag("v", "2").unwrap()).start().await.unwrap();
     let seed = one.local_addr().to_string();
-    let two = Node::bind("127.0.0.1:0").name("two").state(StateConfig::default()).seeds([seed]).start().await.unwrap();
+    let two = named("two").state(StateConfig::default()).seeds([seed]).start().await.unwrap();
     let (mut services, mut watch) = (two.services(), two.services().watch("WEB"));
     let first = next(&mut watch).await.unwrap().unwrap();
     let [instance] = first.instances() else { panic!("the first list is complete: {first:?}") };
     assert_eq!((instance.address(), instance.port(), instance.tags().get("v")), (one.local_addr().ip(), 8080, Some("2")));
-    timeout(DEADLINE, services.changed()).await.unwrap().unwrap();
+    timeout(TIMEOUT, services.changed()).await.unwrap().unwrap();
     assert_eq!(services.catalog().unwrap().node_address("ONE"), Some(one.local_addr().ip()));
 
     services.register(web()).await.unwrap();

@@ -1,5 +1,6 @@
 //! A call that takes a slot of a bounded table frees it when it completes, and when it is cancelled at any point.
 
+use crate::nodes::{join, named};
 use crate::wait::{TIMEOUT, until};
 use bruit::{Coverage, Filter, Node, PeerId, Profile};
 use std::task::{Context, Waker};
@@ -11,7 +12,7 @@ const FOREVER: Duration = Duration::from_secs(3600);
 
 /// In this profile a paused node stays a member for a long time.
 async fn start(name: &str) -> Node {
-    let builder = Node::bind("127.0.0.1:0").name(name).profile(Profile::Wan);
+    let builder = named(name).profile(Profile::Wan);
     #[cfg(feature = "aggregate")]
     let builder = builder.aggregate(bruit::AggregateConfig::default());
     builder.start().await.unwrap()
@@ -19,7 +20,7 @@ async fn start(name: &str) -> Node {
 
 async fn pair() -> (Node, Node) {
     let (a, b) = (start("a").await, start("b").await);
-    a.join([b.local_addr().to_string()]).await.unwrap();
+    join(&a, &b).await;
     (a, b)
 }
 
@@ -106,7 +107,7 @@ async fn a_cancelled_event_wait_stops_collecting_reports() {
 #[tokio::test]
 async fn messages_to_a_paused_member_do_not_delay_others() {
     let ((a, b), c) = (pair().await, start("c").await);
-    a.join([c.local_addr().to_string()]).await.unwrap();
+    join(&a, &c).await;
     let (_paused, _inbox) = (b.faults().pause().await.unwrap(), c.inbox());
     let mut stuck: Vec<_> = (0..200).map(|_| Box::pin(a.send_to(PeerId::named("b"), ""))).collect();
     for call in &mut stuck {

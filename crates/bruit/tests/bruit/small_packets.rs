@@ -1,11 +1,12 @@
 //! Messages that exceed the smallest packet size limit are still delivered.
 #![cfg(all(feature = "state", feature = "kv"))]
 
+use crate::nodes::named;
 use crate::wait::{TIMEOUT, until};
 use bruit::{Event, Node, Profile, StateConfig, kv};
 
 async fn two() -> [Node; 2] {
-    let node = |name| Node::bind("127.0.0.1:0").name(name).profile(Profile::Local).max_packet_size(508);
+    let node = |name| named(name).profile(Profile::Local).max_packet_size(508);
     let node = |name| node(name).state(StateConfig::default()).kv(kv::Config::default());
     let a = node("a").start().await.unwrap();
     let b = node("b").seeds([a.local_addr().to_string()]).start().await.unwrap();

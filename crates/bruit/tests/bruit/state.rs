@@ -1,7 +1,8 @@
 //! Endpoint state on real sockets: propagation, removal and convergence after a partition.
 #![cfg(feature = "state")]
 
-use crate::wait::{TIMEOUT, until};
+use crate::nodes::{count_live, join, named};
+use crate::wait::{TIMEOUT, next_event, until};
 use bruit::stacks::beside::{Beside, Event as StackEvent};
 use bruit::stacks::{Event as CoreEvent, history};
 use bruit::{
@@ -12,21 +13,13 @@ use tokio::time::timeout;
 
 /// Starts a converged cluster of three nodes.
 async fn three() -> [Node; 3] {
-    let start = async |name: &str| {
-        Node::bind("127.0.0.1:0")
-            .name(name)
-            .profile(Profile::Local)
-            .state(StateConfig::default())
-            .start()
-            .await
-            .expect("the node starts")
-    };
+    let start = async |name: &str| named(name).profile(Profile::Local).state(StateConfig::default()).start().await.unwrap();
     let nodes = [start("a").await, start("b").await, start("c").await];
     for node in &nodes[1..] {
-        node.join([nodes[0].local_addr().to_string()]).await.expect("the join succeeds");
+        join(node, &nodes[0]).await;
     }
     for node in &nodes {
-        until(async || node.members().await.unwrap().iter().filter(|m| m.is_live()).count() == 3).await;
+        until(async || count_live(node).await == 3).await;
     }
     nodes
 }
@@ -53,14 +46,11 @@ async fn value_reaches_all_nodes() {
     for node in &nodes {
         until(async || own(node, "b", "load").await.as_deref() == Some("0.7")).await;
     }
-    let received = async {
-        loop {
-            if let Event::State { node, key, value } = events.next().await.expect("the node is running") {
-                return (node, key.to_string(), value.to_string());
-            }
-        }
+    let select = |event: &Event| match event {
+        Event::State { node, key, value } => Some((*node, key.to_string(), value.to_string())),
+        _ => None,
     };
-    let received = timeout(TIMEOUT, received).await.expect("timed out");
+    let received = next_event(&mut events, select).await;
     assert_eq!(received, (nodes[1].handle().record().id(), "load".into(), "0.7".into()));
     assert_eq!(nodes[0].state().endpoint("b").await.unwrap().expect("the node is known").values().len(), 1);
     assert_eq!(nodes[0].state().nodes().await.unwrap().len(), 3);
@@ -84,16 +74,10 @@ async fn removal_reaches_all_nodes() {
     for node in &nodes {
         until(async || own(node, "b", "load").await.is_none() && shared(node, "w").await.is_none()).await;
     }
-    let received = async {
-        let mut received = Vec::new();
-        while received.len() < 2 {
-            if let Event::StateRemoved { key, .. } = events.next().await.expect("the node is running") {
-                received.push(key.to_string());
-            }
-        }
-        received
-    };
-    assert_eq!(timeout(TIMEOUT, received).await.expect("timed out"), ["load", "bucket/w"]);
+    for expected in ["load", "bucket/w"] {
+        let removed = |e: &Event| if let Event::StateRemoved { key, .. } = e { Some(key.to_string()) } else { None };
+        assert_eq!(next_event(&mut events, removed).await, expected);
+    }
 }
 
 #[tokio::test]
@@ -131,12 +115,12 @@ async fn a_flipped_bit_is_counted_and_changes_nothing() {
     let mut config = CoreConfig::of(Profile::Local);
     std::sync::Arc::make_mut(&mut config.swim).probe_timeout = 2 * TIMEOUT;
     std::sync::Arc::make_mut(&mut config.swim).probe_every = 4 * TIMEOUT;
-    let node = |name: &str| Node::bind("127.0.0.1:0").name(name).config(config.clone()).state(StateConfig::default());
+    let node = |name: &str| named(name).config(config.clone()).state(StateConfig::default());
     let a = node("a").start().await.expect("the node starts");
     let b = node("b").advertise(at).start().await.expect("the node starts");
     let to = b.local_addr();
     let mut packet = vec![0; 2048];
-    let joined = async { b.join([a.local_addr().to_string()]).await.expect("the join succeeds") };
+    let joined = async { join(&b, &a).await };
     let relay = async {
         loop {
             let (n, _) = proxy.recv_from(&mut packet).await.expect("a packet");
@@ -172,7 +156,7 @@ async fn a_flipped_bit_is_counted_and_changes_nothing() {
 
 #[tokio::test]
 async fn disabled_or_misconfigured_state_returns_an_error() {
-    let node = Node::bind("127.0.0.1:0").name("a").start().await.expect("the node starts");
+    let node = named("a").start().await.expect("the node starts");
     assert!(matches!(node.state().set("load", "1").await, Err(CallError::NoState)));
     assert!(node.state().nodes().await.unwrap().is_empty());
     let wrong = StateConfig { nodes: 0, ..StateConfig::default() };
@@ -193,7 +177,7 @@ async fn node_without_state_skips_state_messages_and_reads_the_rest() {
     let old = Driver::bind("127.0.0.1:0").name("old").run(stateless).await.expect("the node starts");
     let contact = old.contact(nodes[0].local_addr()).await.unwrap();
     old.command(move |mine, cx| mine.in_core(cx, |core, cx| core.join(cx, &[contact]))).await.unwrap();
-    until(async || nodes[0].members().await.unwrap().iter().filter(|m| m.is_live()).count() == 4).await;
+    until(async || count_live(&nodes[0]).await == 4).await;
     // The node rejects digests from peers that are not in its member list yet.
     until(async || old.inspect(|mine| mine.core().swim().members().count()).await.unwrap() == 4).await;
     let rejected = old.counters().await.unwrap().rejections();
@@ -219,9 +203,7 @@ async fn node_without_state_skips_state_messages_and_reads_the_rest() {
 #[tokio::test]
 async fn shared_keys_survive_restart_and_own_keys_do_not() {
     let dir = std::env::temp_dir().join(format!("bruit-state-{}", std::process::id()));
-    let start = async || {
-        Node::bind("127.0.0.1:0").name("a").data_dir(&dir).state(StateConfig::default()).start().await.expect("the node starts")
-    };
+    let start = async || named("a").data_dir(&dir).state(StateConfig::default()).start().await.expect("the node starts");
     let node = start().await;
     node.state().set_in("bucket", "n_val", "3").await.unwrap();
     node.state().set("load", "1").await.unwrap();
@@ -240,7 +222,7 @@ async fn shared_keys_survive_restart_and_own_keys_do_not() {
 #[cfg(feature = "kv")]
 #[tokio::test]
 async fn internal_keys_cannot_be_changed_and_their_names_stay_usable_elsewhere() {
-    let node = Node::bind("127.0.0.1:0").name("a").kv(bruit::kv::Config::default()).start().await.unwrap();
+    let node = named("a").kv(bruit::kv::Config::default()).start().await.unwrap();
     let (state, claim) = (node.state(), "00000000000000ab");
     for (key, value) in [("kv", "up"), ("aggregate", "1"), ("ring", "ready 127.0.0.1:80")] {
         assert!(matches!(state.set(key, value).await, Err(CallError::ReservedKey(_))), "{key}");

@@ -1,16 +1,13 @@
 //! Watches and the inbox implement `Stream`: they wake a waiting task, and end when the node stops.
 
+use crate::nodes::{join, named};
 use crate::wait::TIMEOUT;
-use bruit::{Builder, Filter, Node, PeerId};
+use bruit::{Filter, PeerId};
 use futures_core::Stream;
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::task::{Context, Waker};
 use tokio::time::timeout;
-
-fn builder() -> Builder {
-    Node::bind("127.0.0.1:0").name("a")
-}
 
 /// Waits for the next item. A separate task polls the stream, so that only the stream's own wake-up can complete the wait.
 fn spawn_next<S>(mut stream: S) -> impl Future<Output = (Option<S::Item>, S)>
@@ -36,7 +33,7 @@ where
 
 #[tokio::test]
 async fn inbox() {
-    let node = builder().start().await.unwrap();
+    let node = named("a").start().await.unwrap();
     let (message, inbox) = next_after(node.inbox(), node.send_to(PeerId::named("a"), "hello")).await;
     assert_eq!(message.unwrap().payload, b"hello");
     assert!(next_after(inbox, node.stop()).await.0.is_none());
@@ -44,12 +41,12 @@ async fn inbox() {
 
 #[tokio::test]
 async fn member_watch() {
-    let node = builder().start().await.unwrap();
+    let node = named("a").start().await.unwrap();
     let (members, watch) = spawn_next(node.watch_members(Filter::parse(["role=web"]).unwrap())).await;
     assert!(members.unwrap().is_empty());
     let (members, watch) = next_after(watch, async {
-        let web = Node::bind("127.0.0.1:0").name("b").tag("role", "web").start().await.unwrap();
-        web.join([node.local_addr().to_string()]).await.unwrap();
+        let web = named("b").tag("role", "web").start().await.unwrap();
+        join(&web, &node).await;
     })
     .await;
     assert_eq!(members.unwrap()[0].name(), "b");
@@ -60,7 +57,7 @@ async fn member_watch() {
 /// Requests that do not fit into the command queue are still delivered if the streams are first polled outside the runtime.
 #[tokio::test]
 async fn member_watches_polled_outside_the_runtime() {
-    let node = builder().start().await.unwrap();
+    let node = named("a").start().await.unwrap();
     let mut watches: Vec<_> = (0..200).map(|_| node.watch_members(Filter::all())).collect();
     std::thread::scope(|scope| {
         scope.spawn(|| {
@@ -78,7 +75,7 @@ async fn member_watches_polled_outside_the_runtime() {
 #[cfg(feature = "kv")]
 #[tokio::test]
 async fn kv_watch() {
-    let node = builder().kv(bruit::kv::Config::default()).start().await.unwrap();
+    let node = named("a").kv(bruit::kv::Config::default()).start().await.unwrap();
     let kv = node.kv();
     assert!(kv.ready(TIMEOUT).await.unwrap());
     let (event, watch) = next_after(kv.watch("", None).await.unwrap(), kv.put("k", "v")).await;
@@ -89,7 +86,7 @@ async fn kv_watch() {
 #[cfg(feature = "aggregate")]
 #[tokio::test]
 async fn aggregate_watch() {
-    let node = builder().aggregate(bruit::AggregateConfig::default()).start().await.unwrap();
+    let node = named("a").aggregate(bruit::AggregateConfig::default()).start().await.unwrap();
     node.aggregate().set("load", 2.0).await.unwrap();
     let (summary, watch) = spawn_next(node.aggregate().watch(bruit::Query::of("load").unwrap()).await.unwrap()).await;
     assert_eq!(summary.unwrap().sum, 2.0);
@@ -100,7 +97,7 @@ async fn aggregate_watch() {
 #[cfg(feature = "ring")]
 #[tokio::test]
 async fn ring_watch() {
-    let node = builder().ring(bruit::ring::Config::default()).start().await.unwrap();
+    let node = named("a").ring(bruit::ring::Config::default()).start().await.unwrap();
     let ring = node.ring();
     let (snapshot, watch) = spawn_next(ring.watch().unwrap()).await;
     assert!(snapshot.unwrap().ring().is_err(), "no member is ready yet");

@@ -1,17 +1,14 @@
 //! Partial membership on real sockets.
 
-use crate::wait::{self, TIMEOUT};
+use crate::nodes::{address, count_live, named};
+use crate::wait::{self, TIMEOUT, until_event};
 use bruit::{CallError, Coverage, Event, Filter, Membership, Node, StateConfig};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
 async fn node(name: &str, membership: Membership, seeds: &[String]) -> Node {
-    Node::bind("127.0.0.1:0").name(name).membership(membership).seeds(seeds).start().await.unwrap()
-}
-
-fn address(node: &Node) -> String {
-    node.local_addr().to_string()
+    named(name).membership(membership).seeds(seeds).start().await.unwrap()
 }
 
 /// Waits until `holds` returns true for every node.
@@ -54,7 +51,7 @@ async fn event_reaches_all_survivors_after_half_of_200_nodes_fail() {
     // The active view is bounded, and the passive view holds further nodes.
     let view = nodes[7].view().await.unwrap().unwrap();
     assert!(view.neighbours.len() <= 5 && view.reserve.len() > 5 && view.full.is_none(), "{view:?}");
-    assert!(nodes[7].members().await.unwrap().iter().filter(|m| m.is_live()).count() <= 6);
+    assert!(count_live(&nodes[7]).await <= 6);
     drop(nodes.split_off(100));
     wait::until(async || is_repaired(&nodes[3], &nodes).await).await;
     let waited = nodes[3].event_wait(Filter::all(), "deploy", "v1", Coverage::Count(100), TIMEOUT).await.unwrap();
@@ -68,8 +65,7 @@ async fn departed_neighbour_is_reported_as_left() {
     let two = node("two", Membership::Partial, &[address(&one)]).await;
     until(&[one.clone(), two.clone()], "neighbours", has_neighbours).await;
     two.leave().await.unwrap();
-    let left = async { while !matches!(events.next().await.unwrap(), Event::Left(m) if m.record.name() == "two") {} };
-    timeout(TIMEOUT, left).await.expect("timed out");
+    until_event(&mut events, |e| matches!(e, Event::Left(m) if m.record.name() == "two")).await;
     assert_eq!(one.members().await.unwrap().len(), 1);
 }
 

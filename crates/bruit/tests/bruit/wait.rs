@@ -1,6 +1,6 @@
 //! Helpers for waiting on real nodes.
 
-use bruit::{Builder, Node, StartError};
+use bruit::{Builder, Event, Events, Node, StartError};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
@@ -8,13 +8,36 @@ use tokio::time::{sleep, timeout};
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Polls until `holds` returns true.
-pub(crate) async fn until(mut holds: impl AsyncFnMut() -> bool) {
+pub(crate) async fn until(holds: impl AsyncFnMut() -> bool) {
+    until_that("the condition holds", holds).await;
+}
+
+/// Like [`until`], with a description for the timeout.
+pub(crate) async fn until_that(description: &str, mut holds: impl AsyncFnMut() -> bool) {
     let wait = async {
         while !holds().await {
             sleep(Duration::from_millis(20)).await;
         }
     };
-    timeout(TIMEOUT, wait).await.expect("timed out");
+    timeout(TIMEOUT, wait).await.expect(description);
+}
+
+/// Waits for the first event for which `select` returns a value.
+pub(crate) async fn next_event<R>(events: &mut Events<Event>, mut select: impl FnMut(&Event) -> Option<R>) -> R {
+    let found = async {
+        loop {
+            let event = events.next().await.expect("the node runs");
+            if let Some(found) = select(&event) {
+                return found;
+            }
+        }
+    };
+    timeout(TIMEOUT, found).await.expect("timed out")
+}
+
+/// Waits for the first event that satisfies `condition`.
+pub(crate) async fn until_event(events: &mut Events<Event>, condition: impl Fn(&Event) -> bool) {
+    next_event(events, |event| condition(event).then_some(())).await;
 }
 
 /// Starts a node on the port of a stopped one, as soon as it is free. A child process that another test is spawning holds copies

@@ -1,5 +1,6 @@
 //! A leave hands the data over or reports that it could not, on real sockets and in the test kit.
 
+use crate::nodes::named;
 use crate::wait::TIMEOUT;
 use bruit::kv::Config;
 use bruit::lifecycle::Phase;
@@ -9,8 +10,8 @@ use std::time::Duration;
 
 /// Returns two nodes. The second is cut off, and holds a write that the first lacks.
 async fn cut_off_writer() -> (Node, Node) {
-    let a = Node::bind("127.0.0.1:0").name("a").kv(Config::default()).start().await.unwrap();
-    let b = Node::bind("127.0.0.1:0").name("b").kv(Config::default()).seeds([a.local_addr().to_string()]).start().await.unwrap();
+    let a = named("a").kv(Config::default()).start().await.unwrap();
+    let b = named("b").kv(Config::default()).seeds([a.local_addr().to_string()]).start().await.unwrap();
     assert!(b.kv().ready(TIMEOUT).await.unwrap());
     b.faults().partition(Partition::Everyone).await.unwrap();
     b.kv().put("k", "v").await.unwrap();

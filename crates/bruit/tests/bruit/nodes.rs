@@ -1,0 +1,24 @@
+//! Helpers for starting real nodes.
+
+use bruit::{Builder, Node};
+
+/// Returns the builder of a node on a free loopback port.
+pub(crate) fn named(name: &str) -> Builder {
+    Node::bind("127.0.0.1:0").name(name)
+}
+
+pub(crate) async fn start(name: &str) -> Node {
+    named(name).start().await.expect("the node starts")
+}
+
+pub(crate) fn address(node: &Node) -> String {
+    node.local_addr().to_string()
+}
+
+pub(crate) async fn join(node: &Node, seed: &Node) {
+    node.join([address(seed)]).await.expect("the join succeeds");
+}
+
+pub(crate) async fn count_live(node: &Node) -> usize {
+    node.members().await.expect("the node is running").iter().filter(|member| member.is_live()).count()
+}
