@@ -1,7 +1,6 @@
 //! Anti-entropy in synchronous cycles: the cost of reconciling two nodes, and the behaviour in a cluster.
 
 pub mod backed;
-pub mod growth;
 pub mod pair;
 pub mod spread;
 pub mod stale;

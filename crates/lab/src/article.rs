@@ -18,7 +18,7 @@ mod swim;
 mod topology;
 mod tree;
 
-use crate::paper::{Seeds, Verdict};
+use crate::paper::{Runner, Seeds, Verdict};
 use serde::Serialize;
 
 /// All claims, grouped by topic.
@@ -74,6 +74,10 @@ impl Effort {
     /// Returns the seed for an experiment that consists of one run.
     fn seed(self) -> u64 {
         self.seeds.get(1)
+    }
+
+    fn runner(self) -> Runner<'static> {
+        Runner::new(self.threads, self.seeds)
     }
 
     /// Returns `quick` in quick mode and `full` otherwise.

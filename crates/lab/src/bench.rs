@@ -19,6 +19,7 @@ pub mod topology;
 mod trial;
 
 use crate::cluster::{cluster, with_state};
+use crate::paper::{Runner, Seeds};
 use bruit_node::Mode;
 use bruit_sim::{Links, World, runner};
 use bruit_stacks::{CoreConfig, Full};
@@ -79,4 +80,9 @@ pub fn measure(options: &Options, mut progress: impl FnMut(&Trial)) -> Figures {
     });
     let trials: Vec<Trial> = trials.into_iter().map(|t| t.1).collect();
     Figures::of(options.nodes, &trials)
+}
+
+/// Runs `count` trials in parallel, with consecutive seeds from `first_seed`. Returns their results in that order.
+fn run_trials<T: Send + 'static>(first_seed: u64, count: u32, threads: usize, trial: impl Fn(u64) -> T + Sync) -> Vec<T> {
+    Runner::new(threads, Seeds::default()).numbered(count.into(), |number| trial(first_seed + number))
 }

@@ -7,7 +7,7 @@ use bruit_proto::{NoPeers, PeerId, Peers, Record, Tags, Time, mix};
 use bruit_sim::{Disk, Links, ProcessStart, World};
 use bruit_stacks::beside::{Listener, Watcher};
 use bruit_stacks::lifecycle::Seed;
-use bruit_stacks::{CoreConfig, Full, Membership, history, state};
+use bruit_stacks::{CoreConfig, Full, history, state};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -15,21 +15,19 @@ use std::time::Duration;
 pub use bruit_sim::{id, name};
 
 /// Creates a [`Full`] node called `name`, with its state restored from the disk of its host. Traffic is encrypted if
-/// `encryption` is given.
-pub fn full(birth: &ProcessStart<'_>, config: &CoreConfig, name: &str, encryption: Option<EncryptionConfig>) -> Node<Full> {
-    full_with(birth, config, name, encryption, |full| full)
-}
-
-/// Creates a node like [`full`], and applies `add` to its stack to enable optional protocols.
-pub(crate) fn full_with(
-    birth: &ProcessStart<'_>,
+/// `encryption` is given, and `add` enables optional protocols.
+pub fn full_with(
+    start: &ProcessStart<'_>,
     config: &CoreConfig,
     name: &str,
     encryption: Option<EncryptionConfig>,
     add: impl FnOnce(Full) -> Full,
 ) -> Node<Full> {
-    let settings = Settings { encryption, group: birth.group, ..Settings::new(PeerId::named(name), birth.seed) };
-    Node::new(settings, add(stack(birth, config, name)), Box::new(NoPeers))
+    let record = Record::new(name, start.seed, vec![start.address], Tags::default());
+    let record = Arc::new(record.expect("the record is within the size limits"));
+    let full = Full::full(start.seed, config.clone(), history::Config::default(), record, &start.disk.restored());
+    let settings = Settings { encryption, group: start.group, ..Settings::new(PeerId::named(name), start.seed) };
+    Node::new(settings, add(full), Box::new(NoPeers))
 }
 
 /// Enables aggregation with one gauge, given as name and value. `listener` receives the aggregation events.
@@ -51,12 +49,6 @@ pub(crate) fn with_replica(full: Full, disk: &Disk, watcher: Watcher) -> Full {
     full.with_kv(kv, watcher)
 }
 
-fn stack(birth: &ProcessStart<'_>, config: &CoreConfig, name: &str) -> Full {
-    let record = Record::new(name, birth.seed, vec![birth.address], Tags::default());
-    let record = Arc::new(record.expect("the record is within the size limits"));
-    Full::full(birth.seed, config.clone(), history::Config::default(), record, &birth.disk.restored())
-}
-
 /// Returns the encryption settings of a simulated process: a fixed cluster key, and entropy derived from `seed`.
 pub fn encryption_config(seed: u64, mode: Mode) -> EncryptionConfig {
     let counter = AtomicU64::new(0);
@@ -66,45 +58,32 @@ pub fn encryption_config(seed: u64, mode: Mode) -> EncryptionConfig {
 
 /// Creates a world of `n` hosts, none of them started. Traffic is encrypted if `mode` is given.
 pub fn cluster(n: u32, seed: u64, links: Links, config: CoreConfig, mode: Option<Mode>) -> World<Full> {
-    let make = move |birth: ProcessStart<'_>| {
-        full(&birth, &config, &name(birth.node), mode.map(|mode| encryption_config(birth.seed, mode)))
-    };
-    World::new(n, seed, links, make)
+    World::new(n, seed, links, nodes(config, mode, |full, _| full))
 }
 
-/// Creates an unencrypted world of `n` hosts with full or partial membership.
-pub(crate) fn cluster_with_membership(
-    membership: Membership,
-    n: u32,
-    seed: u64,
-    links: Links,
+/// Returns the constructor of a world's nodes. Each is named after its host, and `add` enables its optional protocols.
+pub(crate) fn nodes(
     config: CoreConfig,
-) -> World<Full> {
-    let make = move |birth: ProcessStart<'_>| {
-        let add = |full: Full| full.with_membership(membership, Arc::default());
-        full_with(&birth, &config, &name(birth.node), None, add)
-    };
-    World::new(n, seed, links, make)
+    mode: Option<Mode>,
+    add: impl Fn(Full, &ProcessStart<'_>) -> Full,
+) -> impl Fn(ProcessStart<'_>) -> Node<Full> {
+    move |start| {
+        let encryption = mode.map(|mode| encryption_config(start.seed, mode));
+        full_with(&start, &config, &name(start.node), encryption, |full| add(full, &start))
+    }
 }
 
 /// Creates an unencrypted world of `n` hosts whose nodes run endpoint state with the settings `state`.
 pub fn with_state(n: u32, seed: u64, links: Links, config: CoreConfig, state: Arc<state::Config>) -> World<Full> {
-    let make = move |birth: ProcessStart<'_>| {
-        let name = name(birth.node);
-        let full = stack(&birth, &config, &name).with_state(state.clone(), &birth.disk.restored());
-        Node::new(Settings::new(PeerId::named(&name), birth.seed), full, Box::new(NoPeers))
-    };
-    World::new(n, seed, links, make)
+    World::new(n, seed, links, nodes(config, None, move |full, start| full.with_state(state.clone(), &start.disk.restored())))
 }
 
 /// Creates a world of `n` hosts that run the protocols of a default agent: endpoint state, aggregates and the key-value store.
 pub fn agents(n: u32, seed: u64, links: Links) -> World<Full> {
-    let make = move |birth: ProcessStart<'_>| {
-        full_with(&birth, &CoreConfig::default(), &name(birth.node), Some(encryption_config(birth.seed, Mode::Require)), |full| {
-            let full = full.with_state(Arc::default(), &birth.disk.restored());
-            with_replica(with_gauge(full, ("load", 1.0), Box::new(drop)), birth.disk, Box::new(drop))
-        })
-    };
+    let make = nodes(CoreConfig::default(), Some(Mode::Require), |full, start| {
+        let full = full.with_state(Arc::default(), &start.disk.restored());
+        with_replica(with_gauge(full, ("load", 1.0), Box::new(drop)), start.disk, Box::new(drop))
+    });
     World::new(n, seed, links, make)
 }
 
@@ -112,7 +91,7 @@ pub fn agents(n: u32, seed: u64, links: Links) -> World<Full> {
 ///
 /// Returns the time until every node has all members in its view (with partial membership, at least one neighbour), or `None`
 /// if `timeout` expires first.
-pub(crate) fn form(world: &mut World<Full>, n: u32, timeout: Duration) -> Option<Duration> {
+pub fn form(world: &mut World<Full>, n: u32, timeout: Duration) -> Option<Duration> {
     (0..n).for_each(|i| world.start(i));
     (1..n).for_each(|i| join(world, i, &[0]));
     let has_joined = |full: &Full| if full.swim().is_partial() { !full.swim().is_empty() } else { full.swim().len() == n - 1 };

@@ -1,7 +1,8 @@
 //! Spreads one rumor among N nodes in synchronous cycles and measures the metrics used in the literature.
 
+use crate::paper::Runner;
 use bruit_kit::Set;
-use bruit_rumor::{Config, Invalid, Rumor};
+use bruit_rumor::{Config, Exchange, Invalid, Rumor, Stop};
 use bruit_sim::cycles::{CYCLE, Complete, Cycles, Overlay};
 use std::sync::Arc;
 
@@ -105,6 +106,13 @@ impl<O: Overlay> Epidemic<O> {
         (self.informed, self.infective, self.useful) = (informed, infective, useful);
     }
 
+    /// Runs until no node is infective.
+    pub fn finish(&mut self) {
+        while !self.is_over() {
+            self.step();
+        }
+    }
+
     /// Returns the metrics so far.
     pub fn metrics(&self) -> Metrics {
         let n = self.cycles.protocols().count() as f64;
@@ -127,20 +135,16 @@ impl<O: Overlay> Epidemic<O> {
 /// Fails if `config` is invalid.
 pub fn simulate(config: &Config, n: u32, seed: u64) -> Result<Metrics, Invalid> {
     let mut epidemic = Epidemic::new(config, Complete(n), seed)?;
-    while !epidemic.is_over() {
-        epidemic.step();
-    }
+    epidemic.finish();
     Ok(epidemic.metrics())
 }
 
-/// Spreads one rumor among `n` nodes with full membership, and stops as soon as all nodes have it or no node is infective.
-///
-/// # Errors
-/// Fails if `config` is invalid.
-pub fn simulate_until_all_informed(config: &Config, n: u32, seed: u64) -> Result<Metrics, Invalid> {
-    let mut epidemic = Epidemic::new(config, Complete(n), seed)?;
-    while epidemic.informed() < u64::from(n) && !epidemic.is_over() {
-        epidemic.step();
-    }
-    Ok(epidemic.metrics())
+/// Runs [`simulate`] with each of `runs` seeds. `config` must be valid.
+pub(crate) fn sample(config: &Config, n: u32, runs: u64, runner: &Runner<'_>) -> Vec<Metrics> {
+    runner.seeded(runs, |seed| simulate(config, n, seed).expect("valid config"))
+}
+
+/// Returns the rules of a rumor that stays hot, because no run reaches its counter limit.
+pub(crate) fn endless(exchange: Exchange) -> Config {
+    Config { exchange, stop: Stop::Counter { feedback: true, k: 1000 }, ..Config::default() }
 }

@@ -123,44 +123,28 @@ pub fn run(setup: &Setup, experiment: &Experiment, on_cycle: impl FnMut(&Round))
     Ok(Runnable::new(setup, experiment)?.watch(experiment, on_cycle))
 }
 
+/// The engine of a run, with its callback for each cycle. The run stops if the callback returns `false`.
+enum Engine<'a> {
+    Cycles(&'a mut dyn FnMut(&Round) -> bool),
+    Timed(Recording, &'a mut dyn FnMut(&timed::CycleTrace) -> bool),
+}
+
 /// A type-erased [`Subject`]. It ensures that each subject is compiled once per engine, regardless of the number of callers.
 trait AnySubject {
-    fn in_cycles(&self, experiment: &Experiment, on_cycle: &mut dyn FnMut(&Round) -> bool) -> Outcome;
-    fn timed(
-        &self,
-        experiment: &Experiment,
-        recording: Recording,
-        on_cycle: &mut dyn FnMut(&timed::CycleTrace) -> bool,
-    ) -> Outcome;
+    fn run(&self, experiment: &Experiment, engine: Engine<'_>) -> Outcome;
 }
 
 impl<S: Subject> AnySubject for S {
-    fn in_cycles(&self, experiment: &Experiment, on_cycle: &mut dyn FnMut(&Round) -> bool) -> Outcome {
-        watch_while(self, experiment, on_cycle)
-    }
-    fn timed(
-        &self,
-        experiment: &Experiment,
-        recording: Recording,
-        on_cycle: &mut dyn FnMut(&timed::CycleTrace) -> bool,
-    ) -> Outcome {
-        timed::watch(self, experiment, recording, on_cycle)
+    fn run(&self, experiment: &Experiment, engine: Engine<'_>) -> Outcome {
+        match engine {
+            Engine::Cycles(on_cycle) => watch(self, experiment, on_cycle),
+            Engine::Timed(recording, on_cycle) => timed::watch(self, experiment, recording, on_cycle),
+        }
     }
 }
 
-/// Runs a subject in synchronous cycles. Calls `on_cycle` after each cycle.
-///
-/// # Panics
-/// Panics if there are fewer than two nodes.
-pub fn watch<S: Subject>(subject: &S, experiment: &Experiment, mut on_cycle: impl FnMut(&Round)) -> Outcome {
-    watch_while(subject, experiment, &mut |round| {
-        on_cycle(round);
-        true
-    })
-}
-
-/// Like [`watch`], but stops if `on_cycle` returns `false`.
-fn watch_while<S: Subject>(subject: &S, experiment: &Experiment, on_cycle: &mut dyn FnMut(&Round) -> bool) -> Outcome {
+/// Runs a subject in synchronous cycles. Calls `on_cycle` after each cycle, and stops if it returns `false`.
+fn watch<S: Subject>(subject: &S, experiment: &Experiment, on_cycle: &mut dyn FnMut(&Round) -> bool) -> Outcome {
     assert!(experiment.nodes >= 2, "an experiment needs at least two nodes");
     let node = |i: u32| subject.node(PeerId(u64::from(i) + 1));
     let overlay = subject.overlay(experiment);
@@ -263,6 +247,11 @@ impl Experiment {
     pub const NODES: RangeInclusive<u32> = 2..=10_000_000;
     /// The default horizon, in cycles. The command line treats it as [adaptive](Horizon::Adaptive).
     pub const HORIZON: u64 = 1000;
+
+    /// Creates an experiment without faults, in synchronous cycles and with the default horizon.
+    pub const fn new(nodes: u32, seed: u64) -> Experiment {
+        Experiment { nodes, seed, loss_ppm: 0, crash: None, churn_ppm: 0, cut: None, latency: None, horizon: Experiment::HORIZON }
+    }
 
     /// Returns the node at which the item is injected.
     pub fn origin(&self) -> u32 {

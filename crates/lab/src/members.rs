@@ -1,9 +1,9 @@
 //! Simulated clusters that run only SWIM and start with converged membership.
 
-use bruit_proto::{Record, Tags};
+use crate::overlay::records;
+use bruit_proto::Tags;
 use bruit_sim::{Links, Solo};
 use bruit_swim::{Config, Order, Profile, SharedView, Swim};
-use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 /// Creates `n` nodes, ordered by id, that share one initial view in which all are alive.
@@ -13,22 +13,20 @@ pub fn solo(n: u32, seed: u64, config: Config) -> Solo<Swim> {
 
 /// Like [`solo`], with the given links.
 pub(crate) fn solo_with_links(n: u32, seed: u64, config: Config, links: Links) -> Solo<Swim> {
-    let record = |i: u32| {
-        let at = SocketAddr::from((Ipv4Addr::from(0x0A00_0000 + i), 7946));
-        Arc::new(
-            Record::new(&format!("n{i}"), u64::from(i), vec![at], Tags::default()).expect("the record is within the size limits"),
-        )
-    };
-    let mut records: Vec<Arc<Record>> = (0..n).map(record).collect();
-    records.sort_unstable_by_key(|r| r.id());
+    let records = records(n);
     let base = Arc::new(SharedView::new(records.iter().cloned()));
-    let (roster, config) = (base.roster().clone(), Arc::new(config));
-    Solo::with_roster(
-        seed,
-        links,
-        roster,
-        records.into_iter().map(|r| Swim::with_base(config.clone(), base.clone(), r)).collect(),
-    )
+    let config = Arc::new(config);
+    let nodes = records.into_iter().map(|record| Swim::with_base(config.clone(), base.clone(), record)).collect();
+    Solo::with_roster(seed, links, base.roster().clone(), nodes)
+}
+
+/// Changes the tags of member `origin`. Returns a predicate for whether a member has received the update.
+pub(crate) fn change_tags(solo: &mut Solo<Swim>, origin: u32) -> impl Fn(&Swim) -> bool + use<> {
+    let tags: Tags = [("v", "2")].into_iter().collect();
+    solo.command(origin, |swim, cx| swim.set_tags(cx, tags)).expect("tags are within the size limit");
+    let id = solo.protocol(origin).me().id();
+    let incarnation = solo.protocol(origin).me().incarnation;
+    move |swim| swim.member(id).is_some_and(|member| member.incarnation == incarnation)
 }
 
 /// Returns the settings closest to the original SWIM paper: each node has its own probe order, updates are only piggybacked on

@@ -1,10 +1,9 @@
 //! Verifies by simulation that a rumor whose counter was computed for a target miss probability meets that target.
 
 use crate::epidemic::Epidemic;
-use crate::paper::Seeds;
+use crate::paper::Runner;
 use bruit_rumor::{Config, Invalid, Stop};
 use bruit_sim::cycles::Complete;
-use bruit_sim::runner::each;
 use serde::Serialize;
 
 /// The significance level of the bound in a [`Proof`]: one correct claim in a hundred is not confirmed.
@@ -40,39 +39,24 @@ impl Proof {
     }
 }
 
-/// Computes the counter for the target `miss` and simulates it with `runs` different seeds. Calls `done` after each run.
+/// Computes the counter for the target `miss` and simulates it with `runs` different seeds.
 ///
 /// Confirming a target takes several hundred missed nodes, so `runs` times `nodes` should be about `1000 / miss`.
 ///
 /// # Errors
 /// Fails if no counter meets the target.
-pub fn prove(
-    nodes: u32,
-    loss_ppm: u32,
-    miss: f64,
-    runs: u64,
-    threads: usize,
-    seeds: Seeds,
-    done: &mut dyn FnMut(),
-) -> Result<Proof, Invalid> {
+pub fn prove(nodes: u32, loss_ppm: u32, miss: f64, runs: u64, runner: &Runner<'_>) -> Result<Proof, Invalid> {
     let config = Config::for_miss(nodes, f64::from(loss_ppm) / 1e6, miss)?;
     let Stop::Counter { k, .. } = config.stop else { return Err(Invalid("a target miss probability requires a counter")) };
-    let run = |i| {
-        let mut epidemic = Epidemic::new(&config, Complete(nodes), seeds.get(i)).expect("config was validated");
+    let run = |seed| {
+        let mut epidemic = Epidemic::new(&config, Complete(nodes), seed).expect("config was validated");
         epidemic.cycles().set_loss(loss_ppm);
-        while !epidemic.is_over() {
-            epidemic.step();
-        }
+        epidemic.finish();
         (u64::from(nodes) - epidemic.informed(), epidemic.metrics().traffic)
     };
-    let (mut missed, mut traffic) = (0, 0.0);
-    for (_, (run_missed, run_traffic)) in each(0..runs, threads, run, |_, _| {
-        done();
-        true
-    }) {
-        missed += run_missed;
-        traffic += run_traffic / runs as f64;
-    }
+    let results = runner.seeded(runs, run);
+    let missed = results.iter().map(|(missed, _)| missed).sum();
+    let traffic = results.iter().map(|(_, traffic)| traffic / runs as f64).sum();
     let trials = runs as f64 * f64::from(nodes - 1);
     let (seen, at_most) = (missed as f64 / trials, poisson_upper_limit(missed) / trials);
     Ok(Proof { nodes, loss_ppm, miss, k, runs, missed, seen, at_most, traffic })

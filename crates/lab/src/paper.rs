@@ -21,6 +21,7 @@ pub mod pushes_uiuc;
 pub mod reconcile;
 pub mod ring;
 pub mod rounds;
+mod runner;
 pub mod scuttlebutt;
 mod seeds;
 pub mod serf_convergence;
@@ -30,5 +31,6 @@ pub mod swim_infection;
 mod verdict;
 
 pub use mean::Mean;
+pub use runner::Runner;
 pub use seeds::Seeds;
 pub use verdict::{Bound, Measurement, Paper, Verdict};

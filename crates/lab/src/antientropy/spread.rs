@@ -1,7 +1,7 @@
 //! Spreads one item through a cluster by anti-entropy. The item reaches every node, and the exchanges continue afterwards.
 
 use crate::antientropy::{holders, item, nodes};
-use bruit_antientropy::{Config, Invalid};
+use bruit_antientropy::{Compare, Config, Invalid};
 use bruit_kit::Set;
 
 /// The parameters of a run.
@@ -61,4 +61,13 @@ pub fn run(config: &Config, setup: Setup) -> Result<Metrics, Invalid> {
         idle_messages: (cycles.stats().delivered - spread.delivered) as f64 / idle,
         idle_bytes: (cycles.stats().bytes - spread.bytes) as f64 / idle,
     })
+}
+
+/// Returns the bytes that a node sends per cycle with the method `compare`, when all nodes hold the same `items` items.
+///
+/// # Panics
+/// Panics if the parameters of `compare` are invalid.
+pub fn idle_bytes(compare: Compare, nodes: u32, items: u64, seed: u64) -> f64 {
+    let setup = Setup { nodes, items, loss_ppm: 0, after: 4, seed };
+    run(&Config { compare, ..Config::default() }, setup).expect("valid config").idle_bytes
 }

@@ -22,7 +22,7 @@ pub(super) const CONVERGES: Claim = Claim {
             let slack = 4.0 * expected * (2.0 / f64::from(*n)).sqrt() / 5.0_f64.sqrt();
             let row = |which: &str, squares| {
                 let claim = format!("{n} nodes: variance factor per cycle, {which} five cycles");
-                Verdict::range(claim, variance_factor(squares), expected - slack, expected + slack)
+                Verdict::around(claim, variance_factor(squares), expected, slack)
             };
             [row("first", &squares[..=half]), row("next", &squares[half..])]
         };
@@ -63,8 +63,7 @@ pub(super) const TREE: Claim = Claim {
         let latency = Some("1ms..2ms".parse().expect("valid latency range"));
         let error = |name: &str, loss_ppm| {
             let setup = format!("{name}:accuracy=0.0001%").parse().expect("valid setup syntax");
-            let experiment =
-                Experiment { nodes, seed: effort.seed(), loss_ppm, crash: None, churn_ppm: 0, cut: None, latency, horizon: 5 };
+            let experiment = Experiment { loss_ppm, latency, horizon: 5, ..Experiment::new(nodes, effort.seed()) };
             run(&setup, &experiment, |_| {}).expect("valid setup").error.expect("averaging reports an error value")
         };
         let row = |claim: &str, measured, high| Verdict::range(format!("{nodes} nodes, after 5 s: {claim}"), measured, 0.0, high);

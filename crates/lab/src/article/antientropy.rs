@@ -1,8 +1,9 @@
-use super::rumor::{mean, push, run_many};
+use super::rumor::push;
 use super::{Claim, Effort};
-use crate::antientropy::spread::{Setup, run};
-use crate::antientropy::{growth, stale};
-use crate::paper::Verdict;
+use crate::antientropy::spread::{Metrics, Setup, idle_bytes, run};
+use crate::antientropy::stale;
+use crate::epidemic::sample;
+use crate::paper::{Mean, Verdict};
 use bruit_antientropy::{Compare, Config};
 use bruit_proto::Duration;
 use bruit_rumor as rumor;
@@ -14,10 +15,11 @@ const METHODS: [(Compare, &str); 4] = [
     (Compare::PeelBack, "peel-back"),
     (Compare::Merkle, "Merkle tree"),
 ];
-const VALID_CONFIG: &str = "valid config";
 
-fn setup(effort: Effort, loss_ppm: u32) -> Setup {
-    Setup { nodes: effort.quick_or_full(64, 1000), items: 100, loss_ppm, after: 20, seed: effort.seed() }
+/// Spreads one item by the method `compare`.
+fn spread(compare: Compare, loss_ppm: u32, effort: Effort) -> Metrics {
+    let setup = Setup { nodes: effort.quick_or_full(64, 1000), items: 100, loss_ppm, after: 20, seed: effort.seed() };
+    run(&Config { compare, ..Config::default() }, setup).expect("valid config")
 }
 
 pub(super) const RESIDUE: Claim = Claim {
@@ -27,7 +29,7 @@ pub(super) const RESIDUE: Claim = Claim {
     command: "bruit lab article antientropy-residue",
     measure: |effort| {
         let verdict = |(compare, name): (Compare, &str)| {
-            let metrics = run(&Config { compare, ..Config::default() }, setup(effort, 200_000)).expect(VALID_CONFIG);
+            let metrics = spread(compare, 200_000, effort);
             Verdict::range(format!("{name}, 20 % loss: fraction of nodes never reached"), metrics.residue, 0.0, 0.0)
         };
         METHODS.map(verdict).to_vec()
@@ -42,13 +44,9 @@ pub(super) const ENDLESS: Claim = Claim {
     command: "bruit lab article antientropy-endless rumor-ends",
     measure: |effort| {
         let verdict = |(compare, name): (Compare, &str)| {
-            let metrics = run(&Config { compare, ..Config::default() }, setup(effort, 0)).expect(VALID_CONFIG);
-            Verdict::range(
-                format!("{name}: messages per node per cycle after convergence"),
-                metrics.idle_messages,
-                1.0,
-                f64::INFINITY,
-            )
+            let metrics = spread(compare, 0, effort);
+            let claim = format!("{name}: messages per node per cycle after convergence");
+            Verdict::range(claim, metrics.idle_messages, 1.0, f64::INFINITY)
         };
         METHODS.map(verdict).to_vec()
     },
@@ -60,25 +58,13 @@ pub(super) const GROWS: Claim = Claim {
     claim: "bytes per node grow with the data size for full exchange, but not for checksums",
     command: "bruit lab article antientropy-grows",
     measure: |effort| {
-        let sizes = [100, effort.quick_or_full(1_000, 10_000)];
-        let times = sizes[1] as f64 / sizes[0] as f64;
-        let grows = |compare| {
-            let points = growth::idle(compare, 8, &sizes, effort.seed()).expect(VALID_CONFIG);
-            points[1].bytes / points[0].bytes
-        };
+        let items = effort.quick_or_full(1_000, 10_000);
+        let times = items as f64 / 100.0;
+        let grows = |compare| idle_bytes(compare, 8, items, effort.seed()) / idle_bytes(compare, 8, 100, effort.seed());
+        let claim = |method: &str| format!("{times} times the data, {method}: growth factor of bytes");
         vec![
-            Verdict::near(
-                format!("{times} times the data, full exchange: growth factor of bytes"),
-                grows(Compare::Full),
-                times,
-                0.1,
-            ),
-            Verdict::range(
-                format!("{times} times the data, Merkle tree: growth factor of bytes"),
-                grows(Compare::Merkle),
-                1.0,
-                1.0,
-            ),
+            Verdict::near(claim("full exchange"), grows(Compare::Full), times, 0.1),
+            Verdict::range(claim("Merkle tree"), grows(Compare::Merkle), 1.0, 1.0),
         ]
     },
 };
@@ -109,9 +95,9 @@ pub(super) const CHEAPER: Claim = Claim {
     measure: |effort| {
         /// The size of a push or its reply, in bytes: a tag and a version in anti-entropy's encoding.
         const ID_MESSAGE_BYTES: f64 = 18.0;
-        let samples = run_many(&push(3, true), 1000, effort.quick_or_full(20, 200), effort);
-        let per_cycle = mean(&samples, |metrics| metrics.messages / metrics.last.max(1.0)).mean() * ID_MESSAGE_BYTES;
-        let full = growth::idle(Compare::Full, 8, &[1_000], effort.seed()).expect(VALID_CONFIG)[0].bytes;
+        let samples = sample(&push(3, true), 1000, effort.quick_or_full(20, 200), &effort.runner());
+        let per_cycle = Mean::of(&samples, |metrics| metrics.messages / metrics.last.max(1.0)).mean() * ID_MESSAGE_BYTES;
+        let full = idle_bytes(Compare::Full, 8, 1_000, effort.seed());
         let claim = "bytes per node per cycle while a rumor spreads, relative to a full exchange of 1,000 items";
         vec![Verdict::range(claim, per_cycle / full, 0.0, 1.0)]
     },

@@ -66,13 +66,8 @@ pub(super) const GROUP: Claim = Claim {
             let (datagrams, reached, copies) = multicast_event(*n, effort.seed());
             let limit = f64::from(transmit_limit(2, *n).max(4));
             [
-                Verdict::range(format!("{n} nodes: multicast datagrams"), datagrams as f64, 1.0, 1.0),
-                Verdict::range(
-                    format!("{n} nodes: nodes reached after one link latency"),
-                    reached as f64,
-                    (*n).into(),
-                    (*n).into(),
-                ),
+                Verdict::exactly(format!("{n} nodes: multicast datagrams"), datagrams, 1),
+                Verdict::exactly(format!("{n} nodes: nodes reached after one link latency"), reached, (*n).into()),
                 Verdict::range(format!("{n} nodes: unicast copies sent by all nodes"), copies as f64, 0.0, limit),
             ]
         };

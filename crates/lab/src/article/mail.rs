@@ -2,11 +2,6 @@ use super::Claim;
 use crate::multicast::{MailScenario, mail, overflow};
 use crate::paper::Verdict;
 
-/// Checks that a count of nodes or messages equals `expected`.
-fn exactly(claim: String, measured: u64, expected: u64) -> Verdict {
-    Verdict::range(claim, measured as f64, expected as f64, expected as f64)
-}
-
 pub(super) const LOAD: Claim = Claim {
     name: "mail-load",
     about: "direct mail",
@@ -19,14 +14,10 @@ pub(super) const LOAD: Claim = Claim {
             // The sender sends eight items per millisecond, and the link adds one millisecond. Progress is polled every
             // millisecond, or 200 times in total if that is less often.
             let expected = f64::from((n - 1).div_ceil(8)) / 1e3;
+            let last = measured.last.as_secs_f64();
             [
-                exactly(format!("{n} nodes: messages sent by the sender"), measured.origin_sent, u64::from(*n) - 1),
-                Verdict::range(
-                    format!("{n} nodes: time to reach all nodes, s"),
-                    measured.last.as_secs_f64(),
-                    expected * 0.994 - 1e-3,
-                    expected,
-                ),
+                Verdict::exactly(format!("{n} nodes: messages sent by the sender"), measured.origin_sent, u64::from(*n) - 1),
+                Verdict::range(format!("{n} nodes: time to reach all nodes, s"), last, expected * 0.994 - 1e-3, expected),
             ]
         };
         sizes[..effort.quick_or_full(3, 4)].iter().flat_map(verdicts).collect()
@@ -41,7 +32,7 @@ pub(super) const KNOWN: Claim = Claim {
     measure: |effort| {
         let n = effort.quick_or_full(200, 10_000);
         let (measured, unknown) = mail(n, MailScenario::PartialView(900_000), effort.seed());
-        vec![exactly(format!("{n} nodes, the sender knows 90 %: nodes never reached"), measured.missed, unknown.max(1))]
+        vec![Verdict::exactly(format!("{n} nodes, the sender knows 90 %: nodes never reached"), measured.missed, unknown.max(1))]
     },
 };
 
@@ -58,9 +49,13 @@ pub(super) const LOSES: Claim = Claim {
         let (dropped, undelivered) = overflow(n.min(1000), ITEMS, QUEUE, effort.seed());
         let expected = u64::from(ITEMS) - QUEUE as u64;
         vec![
-            exactly(format!("{n} nodes, 10 % offline: nodes never reached"), measured.missed, offline.max(1)),
-            exactly(format!("{ITEMS} items at once, queue of {QUEUE}: items dropped"), dropped, expected),
-            exactly(format!("{ITEMS} items at once, queue of {QUEUE}: items that reached no node"), undelivered, expected),
+            Verdict::exactly(format!("{n} nodes, 10 % offline: nodes never reached"), measured.missed, offline.max(1)),
+            Verdict::exactly(format!("{ITEMS} items at once, queue of {QUEUE}: items dropped"), dropped, expected),
+            Verdict::exactly(
+                format!("{ITEMS} items at once, queue of {QUEUE}: items that reached no node"),
+                undelivered,
+                expected,
+            ),
         ]
     },
 };
@@ -73,6 +68,10 @@ pub(super) const CRASH: Claim = Claim {
     measure: |effort| {
         let n = effort.quick_or_full(200, 10_000);
         let (measured, unserved) = mail(n, MailScenario::Crash, effort.seed());
-        vec![exactly(format!("{n} nodes, the root crashes halfway: nodes never reached"), measured.missed, unserved.max(1))]
+        vec![Verdict::exactly(
+            format!("{n} nodes, the root crashes halfway: nodes never reached"),
+            measured.missed,
+            unserved.max(1),
+        )]
     },
 };

@@ -18,8 +18,7 @@ pub(super) const MISS: Claim = Claim {
         );
         let verdict = |(nodes, loss_ppm, miss): &(u32, u32, f64)| {
             let runs = (EXPECTED_MISSES / miss / f64::from(*nodes)) as u64;
-            let proof = prove(*nodes, *loss_ppm, *miss, runs, effort.threads, effort.seeds, &mut || ())
-                .expect("a counter meets the target");
+            let proof = prove(*nodes, *loss_ppm, *miss, runs, &effort.runner()).expect("a counter meets the target");
             let lost = loss_ppm / 10_000;
             let claim = format!(
                 "{nodes} nodes, {lost} % loss, target {miss}, k={}: miss probability, 99 % upper confidence limit",

@@ -1,11 +1,10 @@
-use super::rumor::{E_OVER_E_MINUS_1, mean, push, run_many};
+use super::rumor::{E_OVER_E_MINUS_1, push};
 use super::{Claim, Effort};
-use crate::epidemic::Epidemic;
-use crate::paper::Verdict;
+use crate::epidemic::{Epidemic, sample};
+use crate::paper::{Mean, Verdict};
 use bruit_kit::Set;
 use bruit_rumor::{Config, Exchange, Stop};
 use bruit_sim::cycles::Complete;
-use bruit_sim::runner::each;
 
 /// The residue of pull with k=3 in table 3 of Demers et al. 1987. It also bounds push-pull, which makes the same pulls and pushes
 /// in addition.
@@ -38,8 +37,8 @@ fn unreached(n: u32, seed: u64, node: u32, crashes: impl Fn(&mut Epidemic) -> bo
     }
 }
 
-fn residue_verdict(claim: impl Into<String>, missed: impl Iterator<Item = u32>, total: f64) -> Verdict {
-    Verdict::range(claim, f64::from(missed.sum::<u32>()) / total, 0.0, MAX_RESIDUE)
+fn residue_verdict(claim: impl Into<String>, missed: Vec<u32>, total: f64) -> Verdict {
+    Verdict::range(claim, f64::from(missed.iter().sum::<u32>()) / total, 0.0, MAX_RESIDUE)
 }
 
 pub(super) const ORIGIN: Claim = Claim {
@@ -52,11 +51,8 @@ pub(super) const ORIGIN: Claim = Claim {
         let runs = effort.quick_or_full(10, 300);
         let verdict = |k: u64| {
             // The seed determines the origin.
-            let run = |i| {
-                let seed = effort.seeds.get(i);
-                unreached(N, seed, (seed % u64::from(N)) as u32, |epidemic| epidemic.informed() > k)
-            };
-            let missed = each(0..runs, effort.threads, run, |_, _| true).into_iter().map(|(_, missed)| missed);
+            let run = |seed| unreached(N, seed, (seed % u64::from(N)) as u32, |epidemic| epidemic.informed() > k);
+            let missed = effort.runner().seeded(runs, run);
             residue_verdict(format!("k={k}: fraction of live nodes never reached"), missed, runs as f64 * f64::from(N - 1))
         };
         [1, 3, 10].map(verdict).to_vec()
@@ -71,12 +67,12 @@ pub(super) const INNER: Claim = Claim {
     measure: |effort| {
         let n = effort.quick_or_full(200, 1000);
         // A seed divisible by n makes node 0 the origin. Each other node in turn crashes after receiving and before forwarding.
-        let run = |node: u64| {
+        let run = |node: &u32| {
             let has_rumor =
-                |epidemic: &mut Epidemic| epidemic.cycles().protocols().nth(node as usize).is_some_and(|r| r.set().has(()));
-            unreached(n, effort.seeds.get(node) * u64::from(n), node as u32, has_rumor)
+                |epidemic: &mut Epidemic| epidemic.cycles().protocols().nth(*node as usize).is_some_and(|r| r.set().has(()));
+            unreached(n, effort.seeds.get((*node).into()) * u64::from(n), *node, has_rumor)
         };
-        let missed = each(1..u64::from(n), effort.threads, run, |_, _| true).into_iter().map(|(_, missed)| missed);
+        let missed = effort.runner().map(&Vec::from_iter(1..n), run);
         let total = f64::from(n - 1) * f64::from(n - 2);
         vec![residue_verdict(format!("each of {n} nodes crashes in turn: fraction of live nodes never reached"), missed, total)]
     },
@@ -94,9 +90,9 @@ pub(super) const LOAD: Claim = Claim {
         let sizes = [10, 100, 1000, 10_000, 100_000];
         let verdict = |n: &u32| {
             let runs = (effort.quick_or_full(20_000, 400_000) / u64::from(*n)).clamp(2, 2000);
-            let samples = run_many(&push(3, true), *n, runs, effort);
-            let reached = 1.0 - mean(&samples, |metrics| metrics.residue).mean();
-            let measured = mean(&samples, |metrics| metrics.traffic);
+            let samples = sample(&push(3, true), *n, runs, &effort.runner());
+            let reached = 1.0 - Mean::of(&samples, |metrics| metrics.residue).mean();
+            let measured = Mean::of(&samples, |metrics| metrics.traffic);
             let slack = 4.0 * measured.error();
             let [low, high] = [(K + 1.0) * reached - 1.0 / f64::from(*n) - slack, (K + E_OVER_E_MINUS_1) * reached + slack];
             Verdict::range(format!("{n} nodes: pushes per node"), measured.mean(), low, high)

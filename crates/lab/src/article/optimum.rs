@@ -3,7 +3,6 @@ use super::rumor::E_OVER_E_MINUS_1;
 use super::swim::joined;
 use crate::cluster::id;
 use crate::paper::{Mean, Verdict};
-use bruit_sim::runner::each;
 use bruit_sim::{Links, World};
 use bruit_stacks::{Event, Full, FullEvent};
 use std::time::Duration;
@@ -78,20 +77,18 @@ pub(super) const OPTIMUM: Claim = Claim {
         let quiet = Duration::from_secs(effort.quick_or_full(120, 1200));
         let crashes = effort.quick_or_full(4, 16);
         let sizes: &[u32] = effort.quick_or_full(&[16, 48], &[32, 64, 128, 256]);
-        let run = |i: u64| measure(sizes[i as usize], quiet, crashes, effort.seed());
-        let measured = each(0..sizes.len() as u64, effort.threads, run, |_, _| true);
-        let verdict = |(i, measured): (u64, Option<Measured>)| {
+        let measured = effort.runner().map(sizes, |n| measure(*n, quiet, crashes, effort.seed()));
+        let verdict = |(n, measured): (&u32, Option<Measured>)| {
             let ratio = measured.map_or(f64::NAN, load_ratio);
             let values = measured.unwrap_or_default();
             let claim = format!(
-                "{} members, 20 % loss: load / lower bound ({:.1} packets/s, {:.1} s, PM {:.4})",
-                sizes[i as usize],
+                "{n} members, 20 % loss: load / lower bound ({:.1} packets/s, {:.1} s, PM {:.4})",
                 values.load,
                 values.detection,
                 values.mistakes * values.detection
             );
             Verdict::range(claim, ratio, 1.0, analytical_ratio())
         };
-        measured.into_iter().map(verdict).collect()
+        sizes.iter().zip(measured).map(verdict).collect()
     },
 };

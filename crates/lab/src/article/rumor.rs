@@ -1,9 +1,8 @@
-use super::{Claim, Effort};
-use crate::epidemic::{Epidemic, Metrics, simulate};
+use super::Claim;
+use crate::epidemic::{Epidemic, sample};
 use crate::paper::{Mean, Verdict};
 use bruit_rumor::{Config, Exchange, Rumor, Stop};
 use bruit_sim::cycles::Complete;
-use bruit_sim::runner::each;
 
 const SITES: u32 = 1000;
 /// The upper bound on useful pushes per newly informed site.
@@ -18,19 +17,6 @@ pub(super) fn push(k: u32, feedback: bool) -> Config {
     Config { exchange: Exchange::Push, stop: Stop::Counter { feedback, k }, reset: false, ..Config::default() }
 }
 
-/// Returns the mean of one metric over many runs.
-pub(super) fn mean(samples: &[Metrics], metric: fn(&Metrics) -> f64) -> Mean {
-    let mut mean = Mean::default();
-    samples.iter().for_each(|metrics| mean.add(metric(metrics)));
-    mean
-}
-
-/// Spreads one rumor among `n` nodes with each of `runs` seeds.
-pub(super) fn run_many(config: &Config, n: u32, runs: u64, effort: Effort) -> Vec<Metrics> {
-    let run = |i| simulate(config, n, effort.seeds.get(i)).expect("valid config");
-    each(0..runs, effort.threads, run, |_, _| true).into_iter().map(|(_, metrics)| metrics).collect()
-}
-
 /// Returns the fraction s of sites missed by `m` (1 - s) pushes per site: the root of s = e^(-m (1 - s)) below 1.
 pub(super) fn expected_residue(m: f64) -> f64 {
     (0..200).fold(0.0, |s, _| libm::exp(-m * (1.0 - s)))
@@ -41,16 +27,14 @@ pub(super) const BOUNDED: Claim = Claim {
     about: "rumor",
     claim: "traffic is bounded: a site that stops after k contacts pushes to at most k others",
     command: "bruit lab article rumor-bounded",
-    measure: |Effort { threads, seeds, .. }| {
+    measure: |effort| {
         let max_pushes = |k: u32| {
-            let run = |i| {
-                let mut epidemic = Epidemic::new(&push(k, false), Complete(SITES), seeds.get(i)).expect("valid config");
-                while !epidemic.is_over() {
-                    epidemic.step();
-                }
+            let run = |seed| {
+                let mut epidemic = Epidemic::new(&push(k, false), Complete(SITES), seed).expect("valid config");
+                epidemic.finish();
                 epidemic.cycles().protocols().map(|rumor| rumor.counters().told).max().unwrap_or(0)
             };
-            each(0..10, threads, run, |_, _| true).into_iter().map(|(_, pushes)| pushes).max().unwrap_or(0)
+            effort.runner().seeded(10, run).into_iter().max().unwrap_or(0)
         };
         let verdict = |k| Verdict::range(format!("k={k}: maximum pushes by one site"), max_pushes(k) as f64, 1.0, f64::from(k));
         [2, 4, 8].map(verdict).to_vec()
@@ -66,8 +50,8 @@ pub(super) const RESIDUE: Claim = Claim {
     command: "bruit lab paper demers-1 --set reset=false",
     measure: |effort| {
         let verdict = |k: u32| {
-            let measured =
-                mean(&run_many(&push(k, true), SITES, effort.quick_or_full(60, 1000), effort), |metrics| metrics.residue);
+            let samples = sample(&push(k, true), SITES, effort.quick_or_full(60, 1000), &effort.runner());
+            let measured = Mean::of(&samples, |metrics| metrics.residue);
             let (k_, slack) = (f64::from(k), 4.0 * measured.error());
             let [low, high] = [expected_residue(k_ + E_OVER_E_MINUS_1) - slack, expected_residue(k_ + 1.0) + slack];
             Verdict::range(format!("k={k}: fraction of sites never reached"), measured.mean(), low.max(0.0), high)
@@ -83,19 +67,18 @@ pub(super) const ENDS: Claim = Claim {
     command: "bruit lab article rumor-ends",
     measure: |effort| {
         let mut epidemic = Epidemic::new(&push(3, true), Complete(SITES), effort.seed()).expect("valid config");
-        while !epidemic.is_over() {
-            epidemic.step();
-        }
+        epidemic.finish();
         let cycles = epidemic.cycles();
         let before = cycles.delivered();
         (0..100).for_each(|_| cycles.step());
         let hot = cycles.protocols().filter(|rumor| !Rumor::is_quiet(rumor)).count();
+        // Every site except the origin received a push and replied to it.
+        let min_messages = 2.0 * (1.0 - expected_residue(4.0));
         vec![
-            // Every site except the origin received a push and replied to it.
             Verdict::range(
                 "messages per site until the rumor ends",
                 before as f64 / f64::from(SITES),
-                2.0 * (1.0 - expected_residue(4.0)),
+                min_messages,
                 f64::INFINITY,
             ),
             Verdict::range("total messages in the next 100 cycles", (cycles.delivered() - before) as f64, 0.0, 0.0),

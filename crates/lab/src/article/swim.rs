@@ -1,11 +1,11 @@
 use super::Claim;
-use crate::bench::quiet::Cluster;
 use crate::cluster::{cluster, form};
+use crate::members::solo;
 use crate::paper::{Mean, Verdict};
 use bruit_proto::{PeerId, Protocol, Rng};
 use bruit_sim::{Links, World};
 use bruit_stacks::{CoreConfig, Full, beside};
-use bruit_swim::Message;
+use bruit_swim::{Config, Message, Profile};
 use bruit_wire::{Captured, messages};
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -78,12 +78,7 @@ pub(super) const DETECTION: Claim = Claim {
         let slack = 4.0 * independent.error();
         let shared = first_ping(n, periods, false, effort.seed());
         vec![
-            Verdict::range(
-                "periods with independent targets (skewed clocks)",
-                independent.mean(),
-                expected - slack,
-                expected + slack,
-            ),
+            Verdict::around("periods with independent targets (skewed clocks)", independent.mean(), expected, slack),
             Verdict::range("periods with a shared probe order (synchronised clocks)", shared.mean(), 1.0, expected),
         ]
     },
@@ -91,7 +86,7 @@ pub(super) const DETECTION: Claim = Claim {
 
 /// Returns the messages per member per period in an idle cluster.
 fn load(n: u32, periods: u32, seed: u64) -> f64 {
-    let mut cluster = Cluster::new(n, seed);
+    let mut cluster = solo(n, seed, Config::of(Profile::Lan));
     cluster.run(WARMUP);
     let recorded = Rc::new(RefCell::new(0u64));
     let count = recorded.clone();
@@ -113,12 +108,7 @@ pub(super) const LOAD: Claim = Claim {
         let sizes = [10, 100, 1000, 10_000, 100_000];
         let slack = 1.0 / f64::from(PERIODS);
         let verdict = |n: &u32| {
-            Verdict::range(
-                format!("{n} members: messages per member per period"),
-                load(*n, PERIODS, effort.seed()),
-                2.0 - slack,
-                2.0 + slack,
-            )
+            Verdict::around(format!("{n} members: messages per member per period"), load(*n, PERIODS, effort.seed()), 2.0, slack)
         };
         sizes[..effort.quick_or_full(4, 5)].iter().map(verdict).collect()
     },

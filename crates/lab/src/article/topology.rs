@@ -1,8 +1,6 @@
 use super::Claim;
-use crate::paper::demers_spatial::{SubnetResult, run_subnets};
-use crate::paper::{Mean, Verdict};
-use bruit_sim::cycles::{Complete, Subnets};
-use bruit_sim::runner::each;
+use crate::paper::Verdict;
+use crate::paper::demers_spatial::compare_selection;
 
 pub(super) const SUBNETS: Claim = Claim {
     name: "subnets",
@@ -14,30 +12,13 @@ pub(super) const SUBNETS: Claim = Claim {
         let sizes: &[u32] = effort.quick_or_full(&[8, 16], &[8, 16, 32]);
         let runs = effort.quick_or_full(20, 100);
         let verdicts = |size: &u32| {
-            let nets = Subnets { n: size * size, size: *size };
-            let mean = |metric: fn(&SubnetResult) -> f64, runs: &[(u64, SubnetResult)]| {
-                let mut mean = Mean::default();
-                runs.iter().for_each(|(_, run)| mean.add(metric(run)));
-                mean.mean()
-            };
-            let by_subnet = each(0..runs, effort.threads, |i| run_subnets(nets, nets, effort.seeds.get(i)), |_, _| true);
-            let uniform =
-                each(0..runs, effort.threads, |i| run_subnets(Complete(nets.n), nets, effort.seeds.get(i)), |_, _| true);
-            let last = |runs: &[(u64, SubnetResult)]| mean(|run| run.last as f64, runs);
+            let [by_subnet, uniform] = compare_selection(*size, runs, &effort.runner());
+            let claim = |metric: &str| format!("{size} subnets of {size}: {metric}");
+            let slowdown = by_subnet.last / uniform.last;
             [
                 // One in n contacts of the subnet's n nodes leaves it, and as many contacts enter it.
-                Verdict::near(
-                    format!("{size} subnets of {size}: contacts per router per cycle"),
-                    mean(|run| run.load, &by_subnet),
-                    2.0,
-                    0.1,
-                ),
-                Verdict::range(
-                    format!("{size} subnets of {size}: cycles to reach all nodes, relative to uniform selection"),
-                    last(&by_subnet) / last(&uniform),
-                    1.0,
-                    2.0,
-                ),
+                Verdict::near(claim("contacts per router per cycle"), by_subnet.load, 2.0, 0.1),
+                Verdict::range(claim("cycles to reach all nodes, relative to uniform selection"), slowdown, 1.0, 2.0),
             ]
         };
         sizes.iter().flat_map(verdicts).collect()

@@ -43,9 +43,8 @@ pub(super) const CUT: Claim = Claim {
         let n = effort.quick_or_full(300, 10_000);
         let verdicts = |(repair, name): (Repair, &str)| {
             let (outcome, descendants, cut_off) = run_tree(n, repair, 0, true, effort.seed());
-            let exactly = |claim: &str, measured: u64, expected: u64| {
-                Verdict::range(format!("{n} nodes, {name}: {claim}"), measured as f64, expected as f64, expected as f64)
-            };
+            let exactly =
+                |claim: &str, measured, expected| Verdict::exactly(format!("{n} nodes, {name}: {claim}"), measured, expected);
             let expected_missed = if repair == Repair::None { descendants } else { 0 };
             [
                 exactly("nodes cut off, expected to be its subtree", cut_off, descendants.max(1)),

@@ -1,11 +1,11 @@
 //! A simulated cluster of default agents: encrypted and persistent, with history, endpoint state, aggregates and the key-value
 //! store.
 
-use crate::cluster::{encryption_config, full_with, id, name, report_seeds, with_gauge, with_replica};
+use crate::cluster::{id, nodes, report_seeds, with_gauge, with_replica};
 use bruit_kv::{Kv, SyncState};
 use bruit_node::Mode;
 use bruit_proto::{Change, PeerId, Peers};
-use bruit_sim::{Links, ProcessStart, Traffic, World};
+use bruit_sim::{Links, Traffic, World};
 use bruit_stacks::history;
 use bruit_stacks::lifecycle::{self, DEFAULT_HANDOVER_TIMEOUT, Departure, Phase};
 use bruit_stacks::{CoreConfig, Event, Full, FullEvent};
@@ -102,19 +102,16 @@ pub(super) struct Agents {
 impl Agents {
     /// Creates `hosts` hosts, none of them started.
     pub(super) fn new(hosts: u32, seed: u64, links: Links) -> Agents {
-        let make = |start: ProcessStart<'_>| {
-            let encryption = Some(encryption_config(start.seed, Mode::Require));
-            full_with(&start, &CoreConfig::default(), &name(start.node), encryption, |full| {
-                let restored = start.disk.restored();
-                let mut lifecycle = lifecycle::Config::default();
-                // Only the first process of the cluster has no seed.
-                lifecycle.has_seeds = (start.node, start.life) != (0, 0);
-                lifecycle.may_be_seed = true;
-                lifecycle.records_join = lifecycle.has_seeds && restored.is_empty();
-                let full = full.with_lifecycle(lifecycle, Box::new(drop)).with_state(Default::default(), &restored);
-                with_replica(with_gauge(full, ("load1", 1.0), Box::new(drop)), start.disk, Box::new(drop))
-            })
-        };
+        let make = nodes(CoreConfig::default(), Some(Mode::Require), |full, start| {
+            let restored = start.disk.restored();
+            let mut lifecycle = lifecycle::Config::default();
+            // Only the first process of the cluster has no seed.
+            lifecycle.has_seeds = (start.node, start.life) != (0, 0);
+            lifecycle.may_be_seed = true;
+            lifecycle.records_join = lifecycle.has_seeds && restored.is_empty();
+            let full = full.with_lifecycle(lifecycle, Box::new(drop)).with_state(Default::default(), &restored);
+            with_replica(with_gauge(full, ("load1", 1.0), Box::new(drop)), start.disk, Box::new(drop))
+        });
         Agents {
             world: World::new(hosts, seed, links, make),
             processes: vec![Process::default(); hosts as usize],

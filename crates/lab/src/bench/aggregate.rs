@@ -3,13 +3,13 @@
 //! Measurements that depend on membership use full-stack nodes. Those that need many trials or many nodes run only the
 //! aggregation protocol ([`Solo`]).
 
-use super::Spread;
 use super::trial::milliseconds;
-use crate::cluster::{full_with, join, name, with_gauge};
+use super::{Spread, run_trials};
+use crate::cluster::{join, nodes, with_gauge};
 use bruit_aggregate::{Aggregate, Answer, Event, Query};
 use bruit_proto::{Duration, PeerId, Record, Rng, Tags, Time, mix};
 use bruit_sim::cycles::Complete;
-use bruit_sim::{Links, ProcessStart, Solo, World, runner};
+use bruit_sim::{Links, Solo, World};
 use bruit_stacks::{CoreConfig, Full};
 use serde::{Deserialize, Serialize};
 use std::cell::RefCell;
@@ -66,22 +66,21 @@ pub struct Figures {
 /// Runs the benchmark. Calls `progress` at the start of each [step](STEPS).
 pub fn measure(options: &Options, progress: &(dyn Fn(&'static str) + Sync)) -> Figures {
     progress("once");
-    let seeds = |count| options.seed..options.seed + u64::from(count);
-    let measure_with = |loss_ppm: u32| move |seed| once(seed, loss_ppm);
-    let once: Vec<_> = runner::each(seeds((options.trials / 10).max(1)), options.threads, measure_with(0), |_, _| true);
+    let queries = |count, loss_ppm| run_trials(options.seed, count, options.threads, |seed| once(seed, loss_ppm));
+    let once = queries((options.trials / 10).max(1), 0);
     progress("loss");
-    let lossy: Vec<_> = runner::each(seeds(options.trials), options.threads, measure_with(LOSS_PPM), |_, _| true);
+    let lossy = queries(options.trials, LOSS_PPM);
     progress("bytes");
     let kept_bytes_per_node_s = SIZES.map(|nodes| (nodes, kept(nodes, options.seed))).to_vec();
     progress("change");
     let mut world = FullStackCluster::new(options.seed);
     let changed = (0..9).map(|_| milliseconds(world.change())).collect::<Vec<_>>();
     progress("churn");
-    let times = |answers: &[(u64, (Duration, bool))]| Spread::of(answers.iter().map(|answer| answer.1.0.as_secs_f64() * 1e3));
+    let times = |answers: &[(Duration, bool)]| Spread::of(answers.iter().map(|(took, _)| took.as_secs_f64() * 1e3));
     Figures {
         once_ms: times(&once),
         lossy_ms: times(&lossy),
-        exact: lossy.iter().filter(|answer| answer.1.1).count() as u32,
+        exact: lossy.iter().filter(|(_, is_exact)| *is_exact).count() as u32,
         trials: lossy.len() as u32,
         kept_bytes_per_node_s,
         changed_all_ms: Spread::of(changed),
@@ -144,6 +143,11 @@ pub fn kept(nodes: u32, seed: u64) -> f64 {
     solo.sent_traffic().bytes as f64 / f64::from(nodes) / MEASUREMENT_TIME.as_secs_f64()
 }
 
+/// Returns the latest average that `host` has received.
+fn average_at(world: &World<Full>, host: u32) -> Option<f64> {
+    world.protocol(host).aggregate()?.standing_results().next()?.1.average()
+}
+
 /// A cluster of full-stack nodes, with spare hosts for replacements.
 struct FullStackCluster {
     world: World<Full>,
@@ -155,11 +159,8 @@ struct FullStackCluster {
 impl FullStackCluster {
     /// Forms a cluster of the first [`NODES`] hosts and registers a standing query at host 0.
     fn new(seed: u64) -> FullStackCluster {
-        let config = CoreConfig::default();
-        let make = move |birth: ProcessStart<'_>| {
-            let number = (LOAD, load(birth.node.into()));
-            full_with(&birth, &config, &name(birth.node), None, |full| with_gauge(full, number, Box::new(drop)))
-        };
+        let make =
+            nodes(CoreConfig::default(), None, |full, start| with_gauge(full, (LOAD, load(start.node.into())), Box::new(drop)));
         let mut world = World::new(NODES + REPLACEMENTS, seed, Links::default(), make);
         crate::cluster::form(&mut world, NODES, Duration::from_secs(120)).expect("the cluster forms");
         let loads = (0..NODES + REPLACEMENTS).map(|i| (i < NODES).then(|| load(i.into()))).collect();
@@ -177,11 +178,6 @@ impl FullStackCluster {
         self.world.command(host, |full, cx| full.in_aggregate(cx, f)).expect("aggregation is enabled")
     }
 
-    /// Returns the latest average that `host` has received.
-    fn average_at(&self, host: u32) -> Option<f64> {
-        self.world.protocol(host).aggregate()?.standing_results().next()?.1.average()
-    }
-
     fn true_value(&self) -> f64 {
         let (count, sum) = self.loads.iter().flatten().fold((0, 0.0), |(count, sum), load| (count + 1, sum + load));
         sum / f64::from(count)
@@ -195,11 +191,8 @@ impl FullStackCluster {
         self.with_aggregate(host, |node, cx| node.set(cx.now, LOAD, load).expect("the gauge is valid"));
         self.loads[host as usize] = Some(load);
         let true_value = self.true_value();
-        let is_up_to_date = |world: &World<Full>, i| {
-            let found = world.protocol(i).aggregate().and_then(|node| node.standing_results().next()?.1.average());
-            found.is_some_and(|average| (average - true_value).abs() < 1e-9 * true_value)
-        };
-        self.world.run_until(TIMEOUT, |world| (0..NODES).all(|i| is_up_to_date(world, i)))
+        let is_current = |average: f64| (average - true_value).abs() < 1e-9 * true_value;
+        self.world.run_until(TIMEOUT, |world| (0..NODES).all(|i| average_at(world, i).is_some_and(is_current)))
     }
 
     /// Replaces one node per second. Returns the root mean square error of the average at host 0, in percent.
@@ -217,7 +210,7 @@ impl FullStackCluster {
             join(&mut self.world, new, &[0]);
             self.loads[new as usize] = Some(load(new.into()));
             self.world.run(Duration::from_secs(1));
-            let error = self.average_at(0).map_or(1.0, |average_at| average_at / self.true_value() - 1.0);
+            let error = average_at(&self.world, 0).map_or(1.0, |average| average / self.true_value() - 1.0);
             squares += error * error;
         }
         100.0 * (squares / f64::from(REPLACEMENTS)).sqrt()

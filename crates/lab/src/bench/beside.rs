@@ -3,11 +3,10 @@
 //!
 //! The benchmark compares full-stack nodes with and without endpoint state.
 
-use super::state::{Figures, Options as StateOptions, Setting};
+use super::state::{Figures, Options as StateOptions, Setting, Trial};
 use super::trial::{Bench, milliseconds};
-use super::{Options, Spread};
+use super::{Options, Spread, run_trials};
 use crate::cluster::id;
-use bruit_sim::runner;
 use bruit_state::{Config, Round};
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,46 +22,24 @@ const VALUES: u32 = 9;
 /// The number of steps per trial in addition to one per setting: the baseline cluster without endpoint state.
 pub const STEPS: u64 = 1;
 
-/// The measurements of one cluster.
-#[derive(Default)]
-struct Trial {
-    join_ms: f64,
-    bytes: f64,
-    packets: f64,
-    largest: f64,
-    values_ms: Vec<f64>,
-}
-
 /// Measures the default settings and each exchange-only setting. Calls `progress` at the start of each [step](STEPS).
 pub fn measure(options: &StateOptions, progress: &(dyn Fn(&'static str) + Sync)) -> Figures {
     let run = |config: Option<Arc<Config>>, step: &'static str| {
         let bench = Options { nodes: options.nodes, state: config, ..Options::default() };
-        let seeds = options.seed..options.seed + u64::from(options.trials);
-        let trial = |seed| {
+        run_trials(options.seed, options.trials, options.threads, |seed| {
             progress(step);
             trial(&bench, seed)
-        };
-        runner::each(seeds, options.threads, trial, |_, _| true).into_iter().map(|trial| trial.1).collect::<Vec<_>>()
+        })
     };
     let without = run(None, "without");
     let default = Config { trace: false, ..Config::default() };
     let round = |live: &u32| Round { live: *live, ..default.round };
     let exchange_only = options.alone.iter().map(|live| Config { spread: false, round: round(live), ..default.clone() });
     let settings = [default.clone()].into_iter().chain(exchange_only).map(|config| {
-        let (live, spread) = (config.round.live, config.spread);
-        let observed = run(Some(Arc::new(config)), if spread { "with" } else { "exchange only" });
-        let summarise = |f: fn(&Trial) -> f64| Spread::of(observed.iter().map(f));
-        let added = observed.iter().zip(&without).map(|(with, without)| with.bytes - without.bytes);
-        Setting {
-            live,
-            spread,
-            join_all_ms: summarise(|trial| trial.join_ms),
-            idle_bytes_per_node_s: summarise(|trial| trial.bytes),
-            idle_packets_per_node_s: summarise(|trial| trial.packets),
-            idle_added_bytes_per_node_s: Some(Spread::of(added)),
-            set_all_ms: Spread::of(observed.iter().flat_map(|trial| trial.values_ms.iter().copied())),
-            largest_packet: summarise(|trial| trial.largest),
-        }
+        let observed = run(Some(Arc::new(config.clone())), if config.spread { "with" } else { "exchange only" });
+        let added =
+            observed.iter().zip(&without).map(|(with, without)| with.idle_bytes_per_node_s - without.idle_bytes_per_node_s);
+        Setting { idle_added_bytes_per_node_s: Some(Spread::of(added)), ..Setting::of(&config, &observed) }
     });
     Figures { nodes: options.nodes, trials: options.trials, settings: settings.collect() }
 }
@@ -74,13 +51,13 @@ fn trial(options: &Options, seed: u64) -> Trial {
     let cost = bench.traffic_during(IDLE_TIME);
     let node_seconds = f64::from(options.nodes) * IDLE_TIME.as_secs_f64();
     let values = if options.state.is_some() { VALUES } else { 0 };
-    let values_ms = (0..values).map(|i| value(&mut bench, &i.to_string())).collect();
+    let set_all_ms = (0..values).map(|i| value(&mut bench, &i.to_string())).collect();
     Trial {
-        join_ms: milliseconds(joined),
-        bytes: cost.bytes() as f64 / node_seconds,
-        packets: cost.packets as f64 / node_seconds,
-        largest: bench.world.total_traffic().largest as f64,
-        values_ms,
+        join_all_ms: milliseconds(joined),
+        idle_bytes_per_node_s: cost.bytes() as f64 / node_seconds,
+        idle_packets_per_node_s: cost.packets as f64 / node_seconds,
+        largest_packet: bench.world.total_traffic().largest as f64,
+        set_all_ms,
     }
 }
 

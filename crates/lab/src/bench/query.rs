@@ -1,8 +1,8 @@
 //! The time until all members of a cluster of encrypted library nodes have answered a query.
 
-use crate::cluster::{encryption_config, form, full_with, name};
+use crate::cluster::{self, form};
 use bruit_node::Mode;
-use bruit_sim::{Links, ProcessStart, World};
+use bruit_sim::{Links, World};
 use bruit_stacks::query::{Answer, Listener, Outcome, Query, QueryId, Reply, Request};
 use bruit_stacks::{CoreConfig, Full};
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -39,11 +39,9 @@ impl Responders {
     /// Forms a cluster of `nodes` on lossless links. Returns `None` if it does not form.
     pub fn new(nodes: u32, seed: u64) -> Option<Responders> {
         let (sender, replies) = channel();
-        let make = move |start: ProcessStart<'_>| {
-            let encryption = Some(encryption_config(start.seed, Mode::Require));
-            let add = |full: Full| full.with_queries(Box::new(Echo(sender.clone())));
-            full_with(&start, &CoreConfig::default(), &name(start.node), encryption, add)
-        };
+        let make = cluster::nodes(CoreConfig::default(), Some(Mode::Require), move |full, _| {
+            full.with_queries(Box::new(Echo(sender.clone())))
+        });
         let mut world = World::new(nodes, seed, Links::default(), make);
         form(&mut world, nodes, JOIN_TIMEOUT)?;
         Some(Responders { world, replies })

@@ -2,7 +2,7 @@
 
 use crate::members;
 use bruit_sim::Solo;
-use bruit_swim::{Config, Message, Profile, Swim};
+use bruit_swim::{Config, Profile, Swim};
 use std::time::Duration;
 
 /// An idle SWIM cluster.
@@ -12,11 +12,6 @@ impl Cluster {
     /// Creates `n` nodes with converged membership.
     pub fn new(n: u32, seed: u64) -> Cluster {
         Cluster(members::solo(n, seed, Config::of(Profile::Lan)))
-    }
-
-    /// Calls `tap` with the sender, the receiver and the content of every message delivered from now on.
-    pub fn tap(&mut self, tap: impl FnMut(u32, u32, &Message) + 'static) {
-        self.0.tap(tap);
     }
 
     /// Advances virtual time by `span`. Returns the number of received messages and timer wake-ups in that time.

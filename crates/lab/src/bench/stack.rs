@@ -5,11 +5,11 @@
 use super::agents::{Agents, Convergence, Cost, TICK, TIMEOUT};
 use super::breakdown::Breakdown;
 use super::trial::milliseconds;
-use super::{Sample, Spread, Summary};
+use super::{Sample, Spread, Summary, run_trials};
 use bruit_events::Filter;
 use bruit_kv::Mutation;
 use bruit_proto::Rng;
-use bruit_sim::{Links, World, runner};
+use bruit_sim::{Links, World};
 use bruit_stacks::Full;
 use std::time::Duration;
 
@@ -43,9 +43,7 @@ pub struct Options {
 
 /// Runs the benchmark. Calls `progress` with the name of each step as it begins.
 pub fn measure(options: &Options, progress: &(dyn Fn(&'static str) + Sync)) -> Summary {
-    let seeds = options.seed..options.seed + u64::from(options.trials);
-    let trials = runner::each(seeds, options.threads, |seed| trial(options, seed, progress), |_, _| true);
-    Summary::of(&trials.into_iter().map(|(_, sample)| sample).collect::<Vec<_>>())
+    Summary::of(&run_trials(options.seed, options.trials, options.threads, |seed| trial(options, seed, progress)))
 }
 
 fn trial(options: &Options, seed: u64, progress: &dyn Fn(&'static str)) -> Sample {

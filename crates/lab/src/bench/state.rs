@@ -3,9 +3,10 @@
 //! Only the state protocol runs ([`Solo`]). The generations of the nodes are spread randomly over one day. The nodes have just
 //! started, so their versions encode in two bytes; after two days they would take three.
 
-use super::Spread;
+use super::trial::milliseconds;
+use super::{Spread, run_trials};
 use bruit_proto::{PeerId, Restored, Rng};
-use bruit_sim::{Solo, runner};
+use bruit_sim::Solo;
 use bruit_state::{Config, Round, State};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -45,13 +46,13 @@ impl Default for Options {
 }
 
 /// The measurements of one cluster.
-#[derive(Clone, Copy, Debug)]
-struct Trial {
-    join_all_ms: f64,
-    idle_bytes_per_node_s: f64,
-    idle_packets_per_node_s: f64,
-    set_all_ms: f64,
-    largest_packet: f64,
+pub(super) struct Trial {
+    pub(super) join_all_ms: f64,
+    pub(super) idle_bytes_per_node_s: f64,
+    pub(super) idle_packets_per_node_s: f64,
+    /// One time for each value that was set.
+    pub(super) set_all_ms: Vec<f64>,
+    pub(super) largest_packet: f64,
 }
 
 /// The results for one setting, over all trials.
@@ -75,6 +76,22 @@ pub struct Setting {
     pub set_all_ms: Spread,
     /// The largest datagram since the start, in bytes.
     pub largest_packet: Spread,
+}
+
+impl Setting {
+    pub(super) fn of(config: &Config, trials: &[Trial]) -> Setting {
+        let summarise = |metric: fn(&Trial) -> f64| Spread::of(trials.iter().map(metric));
+        Setting {
+            live: config.round.live,
+            spread: config.spread,
+            join_all_ms: summarise(|trial| trial.join_all_ms),
+            idle_bytes_per_node_s: summarise(|trial| trial.idle_bytes_per_node_s),
+            idle_packets_per_node_s: summarise(|trial| trial.idle_packets_per_node_s),
+            idle_added_bytes_per_node_s: None,
+            set_all_ms: Spread::of(trials.iter().flat_map(|trial| trial.set_all_ms.iter().copied())),
+            largest_packet: summarise(|trial| trial.largest_packet),
+        }
+    }
 }
 
 /// The results of `bruit bench state`.
@@ -101,22 +118,9 @@ pub fn measure(options: &Options, progress: &(dyn Fn(&'static str) + Sync)) -> F
 }
 
 fn setting(options: &Options, config: Config, progress: &(dyn Fn(&'static str) + Sync)) -> Setting {
-    let (live, spread) = (config.round.live, config.spread);
     let config = Arc::new(Config { trace: false, ..config });
-    let seeds = options.seed..options.seed + u64::from(options.trials);
-    let run = |seed| trial(options.nodes, seed, &config, progress);
-    let trials = runner::each(seeds, options.threads, run, |_, _| true);
-    let summarise = |f: fn(&Trial) -> f64| Spread::of(trials.iter().map(|(_, trial)| f(trial)));
-    Setting {
-        live,
-        spread,
-        join_all_ms: summarise(|t| t.join_all_ms),
-        idle_bytes_per_node_s: summarise(|t| t.idle_bytes_per_node_s),
-        idle_packets_per_node_s: summarise(|t| t.idle_packets_per_node_s),
-        idle_added_bytes_per_node_s: None,
-        set_all_ms: summarise(|t| t.set_all_ms),
-        largest_packet: summarise(|t| t.largest_packet),
-    }
+    let trials = run_trials(options.seed, options.trials, options.threads, |seed| trial(options.nodes, seed, &config, progress));
+    Setting::of(&config, &trials)
 }
 
 fn trial(nodes: u32, seed: u64, config: &Arc<Config>, progress: &(dyn Fn(&'static str) + Sync)) -> Trial {
@@ -139,12 +143,11 @@ fn trial(nodes: u32, seed: u64, config: &Arc<Config>, progress: &(dyn Fn(&'stati
     solo.command(writer, |state, cx| state.set(cx, "bench", "1")).expect("the value is within the size limit");
     let set =
         until(&mut solo, VALUE_POLL_INTERVAL, |solo| solo.protocols().all(|state| state.get(id(writer), "bench").is_some()));
-    let milliseconds = |took: Option<Duration>| took.map_or(f64::INFINITY, |took| took.as_secs_f64() * 1_000.0);
     Trial {
         join_all_ms: milliseconds(joined),
         idle_bytes_per_node_s: (after.bytes - before.bytes) as f64 / node_seconds,
         idle_packets_per_node_s: (after.packets - before.packets) as f64 / node_seconds,
-        set_all_ms: milliseconds(set),
+        set_all_ms: vec![milliseconds(set)],
         largest_packet: solo.sent_traffic().largest as f64,
     }
 }

@@ -24,8 +24,7 @@ pub fn pull(model: Option<Model>, nodes: u32, seed: u64) -> u64 {
     if let Some(model) = model {
         setup.set_topology(Topology::Model(model));
     }
-    let experiment =
-        Experiment { nodes, seed, loss_ppm: 0, crash: None, churn_ppm: 0, cut: None, latency: None, horizon: cycles(nodes) };
+    let experiment = Experiment { horizon: cycles(nodes), ..Experiment::new(nodes, seed) };
     let (runnable, mut events) = (Runnable::new(&setup, &experiment).expect("the setup is valid"), 0);
     let outcome = runnable.watch(&experiment, |round| events += u64::from(nodes) + round.messages);
     std::hint::black_box(outcome);

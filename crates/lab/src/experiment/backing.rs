@@ -79,11 +79,7 @@ impl<S: Backable> Subject for WithAntiEntropy<S> {
     }
     fn state(&self, backed: &Backed<S::Fast>) -> State {
         let id = the_item().version;
-        match (backed.has(id), backed.is_spreading(id)) {
-            (false, _) => State::Susceptible,
-            (true, true) => State::Infective,
-            (true, false) => State::Removed,
-        }
+        State::of(backed.has(id), backed.is_spreading(id))
     }
     fn sends(&self, me: PeerId, peers: &dyn Peers) -> Option<u32> {
         self.fast.sends(me, peers)

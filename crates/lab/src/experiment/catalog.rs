@@ -77,38 +77,36 @@ const MINIMIZE: Setting =
     setting("minimize", "true|false", "Whether nodes compare ids and counters before they send the item. Default: false");
 const BURST: Setting = setting("burst", "N", "Copies that a node sends per cycle. Default: 8");
 
-const ACCURACY: &[Setting] = &[setting(
+const ACCURACY: Setting = setting(
     "accuracy",
     "SHARE",
     "Tolerance of an estimate, relative to the average of all live nodes. The run ends when all are within it. Default: 1%",
-)];
+);
 
-const FIXED_EXCHANGE_SETTINGS: &[Setting] =
-    &[STOP, K, FEEDBACK, RESET, CONTACTS, CONNECTIONS, HUNT, MINIMIZE, RUMOR_EVERY, SYNC_EVERY, REDISTRIBUTE];
+/// Returns the entry of a protocol whose subject has the same name.
+const fn entry(name: &'static str, about: &'static str, settings: &'static [Setting]) -> Entry {
+    Entry { name, alias: None, about, expands_to: (name, ""), settings }
+}
+
+/// Returns the entry of rumor mongering with the setting `exchange`.
+const fn fixed_exchange(name: &'static str, exchange: &'static str, about: &'static str) -> Entry {
+    let settings = &[STOP, K, FEEDBACK, RESET, CONTACTS, CONNECTIONS, HUNT, MINIMIZE, RUMOR_EVERY, SYNC_EVERY, REDISTRIBUTE];
+    Entry { name, alias: None, about, expands_to: ("rumor", exchange), settings }
+}
 
 /// All protocols that can be run.
 pub const CATALOG: [Entry; 15] = [
-    Entry {
-        name: "push",
-        alias: None,
-        about: "Rumor mongering by push: nodes that have the item send it to random peers until they lose interest",
-        expands_to: ("rumor", "exchange=push"),
-        settings: FIXED_EXCHANGE_SETTINGS,
-    },
-    Entry {
-        name: "pull",
-        alias: None,
-        about: "Rumor mongering by pull: nodes request the item from random peers",
-        expands_to: ("rumor", "exchange=pull"),
-        settings: FIXED_EXCHANGE_SETTINGS,
-    },
-    Entry {
-        name: "push-pull",
-        alias: None,
-        about: "Rumor mongering by push-pull: each contact transfers the item in either direction",
-        expands_to: ("rumor", "exchange=push-pull"),
-        settings: FIXED_EXCHANGE_SETTINGS,
-    },
+    fixed_exchange(
+        "push",
+        "exchange=push",
+        "Rumor mongering by push: nodes that have the item send it to random peers until they lose interest",
+    ),
+    fixed_exchange("pull", "exchange=pull", "Rumor mongering by pull: nodes request the item from random peers"),
+    fixed_exchange(
+        "push-pull",
+        "exchange=push-pull",
+        "Rumor mongering by push-pull: each contact transfers the item in either direction",
+    ),
     Entry {
         name: "gossip",
         alias: Some("rumor"),
@@ -159,12 +157,10 @@ pub const CATALOG: [Entry; 15] = [
             SYNC_EVERY,
         ],
     },
-    Entry {
-        name: "tree",
-        alias: None,
-        about: "Tree multicast: nodes forward the item down a spanning tree rooted at the origin",
-        expands_to: ("tree", ""),
-        settings: &[
+    entry(
+        "tree",
+        "Tree multicast: nodes forward the item down a spanning tree rooted at the origin",
+        &[
             setting("fan-out", "N", "Children per node. Default: 8"),
             BURST,
             setting("repair", "ack|nak|none", "Loss detection: by the parent (ack), by the child (nak), or none. Default: none"),
@@ -176,70 +172,54 @@ pub const CATALOG: [Entry; 15] = [
             ),
             setting("sessions", "N", "With nak: further session messages, at doubling intervals. Default: 5"),
         ],
-    },
-    Entry {
-        name: "flood",
-        alias: None,
-        about: "Flooding over partial views: each node has 35 Cyclon neighbours and forwards the item once to some of them",
-        expands_to: ("flood", ""),
-        settings: &[setting("fan-out", "N", "Neighbours that a node forwards the item to. Default: 4")],
-    },
-    Entry {
-        name: "aggregate",
-        alias: None,
-        about: "Tree aggregation: one node queries all others every second and sends them the average",
-        expands_to: ("aggregate", ""),
-        settings: &[ACCURACY[0], setting("fan-out", "N", "Children that each node queries. Default: 8")],
-    },
-    Entry {
-        name: "push-sum",
-        alias: None,
-        about: "Gossip averaging by Push-Sum: each node has a value and sends half of its sum and weight to a random peer",
-        expands_to: ("push-sum", ""),
-        settings: ACCURACY,
-    },
-    Entry {
-        name: "push-pull-averaging",
-        alias: None,
-        about: "Gossip averaging by push-pull: two nodes exchange their estimates and both adopt the mean",
-        expands_to: ("push-pull-averaging", ""),
-        settings: ACCURACY,
-    },
-    Entry {
-        name: "flow-updating",
-        alias: None,
-        about: "Gossip averaging by Flow Updating: neighbours exchange cumulative flows, so message loss causes no lasting error",
-        expands_to: ("flow-updating", ""),
-        settings: ACCURACY,
-    },
-    Entry {
-        name: "membership",
-        alias: None,
-        about: "Full-stack nodes: one changes its tags, and SWIM disseminates the update. At most 2,000 nodes, times in seconds",
-        expands_to: ("membership", ""),
-        settings: &[setting(
+    ),
+    entry(
+        "flood",
+        "Flooding over partial views: each node has 35 Cyclon neighbours and forwards the item once to some of them",
+        &[setting("fan-out", "N", "Neighbours that a node forwards the item to. Default: 4")],
+    ),
+    entry(
+        "aggregate",
+        "Tree aggregation: one node queries all others every second and sends them the average",
+        &[ACCURACY, setting("fan-out", "N", "Children that each node queries. Default: 8")],
+    ),
+    entry(
+        "push-sum",
+        "Gossip averaging by Push-Sum: each node has a value and sends half of its sum and weight to a random peer",
+        &[ACCURACY],
+    ),
+    entry(
+        "push-pull-averaging",
+        "Gossip averaging by push-pull: two nodes exchange their estimates and both adopt the mean",
+        &[ACCURACY],
+    ),
+    entry(
+        "flow-updating",
+        "Gossip averaging by Flow Updating: neighbours exchange cumulative flows, so message loss causes no lasting error",
+        &[ACCURACY],
+    ),
+    entry(
+        "membership",
+        "Full-stack nodes: one changes its tags, and SWIM disseminates the update. At most 2,000 nodes, times in seconds",
+        &[setting(
             "gossip",
             "true|false",
             "Whether updates are sent in dedicated packets, or only piggybacked on pings and acks. Default: true",
         )],
-    },
-    Entry {
-        name: "events",
-        alias: None,
-        about: "Full-stack nodes: one sends an event. At most 2,000 nodes, times in seconds",
-        expands_to: ("events", ""),
-        settings: &[setting(
+    ),
+    entry(
+        "events",
+        "Full-stack nodes: one sends an event. At most 2,000 nodes, times in seconds",
+        &[setting(
             "spread",
             "WAY",
             "Dissemination protocol: backlog, rumor, mail, tree, or plumtree (uses partial membership). Default: backlog",
         )],
-    },
-    Entry {
-        name: "endpoint-state",
-        alias: None,
-        about: "Full-stack nodes: one sets a value of its endpoint state. At most 2,000 nodes, times in seconds",
-        expands_to: ("endpoint-state", ""),
-        settings: &[
+    ),
+    entry(
+        "endpoint-state",
+        "Full-stack nodes: one sets a value of its endpoint state. At most 2,000 nodes, times in seconds",
+        &[
             setting(
                 "spread",
                 "true|false",
@@ -247,7 +227,7 @@ pub const CATALOG: [Entry; 15] = [
             ),
             setting("live", "1|2|3", "Live peers that a node contacts per round. Default: 1"),
         ],
-    },
+    ),
 ];
 
 /// Expands a catalog name to its subject name and implied settings. Any other name is returned unchanged.

@@ -105,8 +105,13 @@ impl FullStack {
     /// accepted latencies are too high for a cluster to form.
     fn formed(&self, experiment: &Experiment) -> World<Full> {
         let (n, seed, lan) = (experiment.slots(), experiment.seed, Links::default());
+        let membership = self.membership;
         let mut world = match &self.state {
-            None => cluster::cluster_with_membership(self.membership, n, seed, lan, self.core.clone()),
+            None => {
+                let make =
+                    cluster::nodes(self.core.clone(), None, move |full, _| full.with_membership(membership, Arc::default()));
+                World::new(n, seed, lan, make)
+            }
             Some(state) => cluster::with_state(n, seed, lan, self.core.clone(), state.clone()),
         };
         cluster::form(&mut world, experiment.nodes, JOIN_TIMEOUT).expect("nodes in one data centre form a cluster");

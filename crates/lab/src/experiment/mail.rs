@@ -65,11 +65,7 @@ impl Subject for DirectMail {
         mail.send(cx, ());
     }
     fn state(&self, mail: &Mail<One>) -> State {
-        match (mail.set().has(()), mail.queued()) {
-            (false, _) => State::Susceptible,
-            (true, 1..) => State::Infective,
-            (true, 0) => State::Removed,
-        }
+        State::of(mail.set().has(()), mail.queued() > 0)
     }
     fn sends(&self, _: PeerId, peers: &dyn Peers) -> Option<u32> {
         Some(peers.len())

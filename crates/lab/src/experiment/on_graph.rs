@@ -1,8 +1,6 @@
 //! Experiments on a [topology](crate::topology).
 
-use super::detail::Recording;
-use super::timed::{self, CycleTrace};
-use super::{Estimate, Experiment, Outcome, Round, Setup, Standalone, State, Subject};
+use super::{AnySubject, Engine, Estimate, Experiment, Outcome, Setup, Standalone, State, Subject};
 use crate::topology::{Graph, LinkCounters, LinkTraffic, Topology};
 use bruit_proto::{Context, PeerId, Peers};
 use bruit_sim::cycles::Overlay;
@@ -17,12 +15,6 @@ pub(super) const AVERAGING: [&str; 3] = ["push-sum", "push-pull-averaging", "flo
 pub struct OnGraph {
     pub(super) standalone: Standalone,
     topology: Topology,
-}
-
-/// The engine of a run, with its callback for each cycle.
-pub(super) enum Engine<'a> {
-    Cycles(&'a mut dyn FnMut(&Round) -> bool),
-    Timed(Recording, &'a mut dyn FnMut(&CycleTrace) -> bool),
 }
 
 impl OnGraph {
@@ -94,10 +86,7 @@ fn run<S: Subject>(
     engine: Engine<'_>,
 ) -> (Outcome, LinkTraffic) {
     let restricted = Restricted { subject, links: Rc::new(LinkCounters::new(graph)), may_split };
-    let outcome = match engine {
-        Engine::Cycles(on_cycle) => super::watch_while(&restricted, experiment, on_cycle),
-        Engine::Timed(recording, on_cycle) => timed::watch(&restricted, experiment, recording, on_cycle),
-    };
+    let outcome = restricted.run(experiment, engine);
     (outcome, Rc::into_inner(restricted.links).expect("the engine has been dropped").finish())
 }
 

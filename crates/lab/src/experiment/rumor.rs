@@ -96,11 +96,7 @@ impl Subject for RumorMongering {
         rumor.start(cx, ());
     }
     fn state(&self, rumor: &Rumor<One>) -> State {
-        match (rumor.set().has(()), rumor.is_hot(())) {
-            (false, _) => State::Susceptible,
-            (true, true) => State::Infective,
-            (true, false) => State::Removed,
-        }
+        State::of(rumor.set().has(()), rumor.is_hot(()))
     }
     fn copies_sent(&self, rumor: &Rumor<One>) -> u64 {
         rumor.counters().told

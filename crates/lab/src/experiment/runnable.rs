@@ -1,7 +1,6 @@
 use super::detail::Recording;
-use super::on_graph::Engine;
 use super::timed::CycleTrace;
-use super::{CATALOG, Crash, Experiment, FullStack, OnGraph, Outcome, Round, Setup, Standalone};
+use super::{CATALOG, Crash, Engine, Experiment, FullStack, OnGraph, Outcome, Round, Setup, Standalone};
 use crate::topology::LinkTraffic;
 
 /// A validated [`Setup`] that is ready to run.
@@ -68,39 +67,20 @@ impl Runnable {
     ) -> (Outcome, Option<LinkTraffic>) {
         match self {
             Runnable::Standalone(standalone) if !self.is_timed(experiment) => {
-                (standalone.subject().in_cycles(experiment, &mut |round| on_cycle(round, None)), None)
+                (standalone.subject().run(experiment, Engine::Cycles(&mut |round| on_cycle(round, None))), None)
             }
             Runnable::OnGraph(on_graph) if !self.is_timed(experiment) => {
                 on_graph.run(experiment, Engine::Cycles(&mut |round| on_cycle(round, None)))
             }
-            _ => self.run_timed_links(experiment, |trace| on_cycle(&trace.round, Some(trace.hash))),
+            _ => self.record(experiment, Recording::default(), |trace| on_cycle(&trace.round, Some(trace.hash))),
         }
     }
 
-    /// Runs the experiment as a timed simulation. Calls `on_cycle` after each cycle, starting with cycle 0 for time zero, and
-    /// stops if it returns `false`.
+    /// Runs the experiment as a timed simulation, and records what `recording` selects, unless the nodes are full-stack. Calls
+    /// `on_cycle` after each cycle, starting with cycle 0 for time zero, and stops if it returns `false`. Also returns the
+    /// traffic per link if the protocol runs on a topology.
     ///
     /// The default latency is 20 to 80 ms for a standalone protocol, and that of a single data centre for full-stack nodes.
-    ///
-    /// # Panics
-    /// Panics if there are fewer than two nodes.
-    pub fn run_timed(&self, experiment: &Experiment, on_cycle: impl FnMut(&CycleTrace) -> bool) -> Outcome {
-        self.run_timed_links(experiment, on_cycle).0
-    }
-
-    /// Like [`run_timed`](Self::run_timed), and also returns the traffic per link if the protocol runs on a topology.
-    ///
-    /// # Panics
-    /// Panics if there are fewer than two nodes.
-    pub fn run_timed_links(
-        &self,
-        experiment: &Experiment,
-        on_cycle: impl FnMut(&CycleTrace) -> bool,
-    ) -> (Outcome, Option<LinkTraffic>) {
-        self.record(experiment, Recording::default(), on_cycle)
-    }
-
-    /// Like [`run_timed_links`](Self::run_timed_links), and records what `recording` selects, unless the nodes are full-stack.
     ///
     /// # Panics
     /// Panics if there are fewer than two nodes.
@@ -111,7 +91,9 @@ impl Runnable {
         mut on_cycle: impl FnMut(&CycleTrace) -> bool,
     ) -> (Outcome, Option<LinkTraffic>) {
         match self {
-            Runnable::Standalone(standalone) => (standalone.subject().timed(experiment, recording, &mut on_cycle), None),
+            Runnable::Standalone(standalone) => {
+                (standalone.subject().run(experiment, Engine::Timed(recording, &mut on_cycle)), None)
+            }
             Runnable::OnGraph(on_graph) => on_graph.run(experiment, Engine::Timed(recording, &mut on_cycle)),
             Runnable::FullStack(full_stack) => (full_stack.watch(experiment, &mut on_cycle), None),
         }

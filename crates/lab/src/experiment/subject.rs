@@ -15,6 +15,16 @@ pub enum State {
     Removed,
 }
 
+impl State {
+    pub(super) fn of(has_item: bool, is_spreading: bool) -> State {
+        match (has_item, is_spreading) {
+            (false, _) => State::Susceptible,
+            (true, true) => State::Infective,
+            (true, false) => State::Removed,
+        }
+    }
+}
+
 /// The state of a node in an averaging protocol.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Estimate {

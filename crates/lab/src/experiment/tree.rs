@@ -73,11 +73,7 @@ impl Subject for SpanningTree {
         tree.publish(cx, ());
     }
     fn state(&self, tree: &Tree<One>) -> State {
-        match (tree.set().has(()), tree.is_quiet()) {
-            (false, _) => State::Susceptible,
-            (true, false) => State::Infective,
-            (true, true) => State::Removed,
-        }
+        State::of(tree.set().has(()), !tree.is_quiet())
     }
     fn is_quiet(&self, tree: &Tree<One>) -> bool {
         tree.is_quiet()

@@ -1,7 +1,7 @@
 //! Gossip averaging: the variance reduction per cycle for each pair selection strategy, and the effect of message
 //! loss on the sum.
 
-use super::{Paper, Seeds, Verdict};
+use super::{Paper, Runner, Verdict};
 use crate::plot::{Axis, Curve, Plot, Style};
 use bruit_aggregate::averaging::{Averaging, Exchange, Flows, Mass, Method};
 use bruit_proto::{PeerId, Rng, Sorted};
@@ -32,7 +32,7 @@ const SUM_CHECK_CYCLE: u32 = 20;
 /// The cycle at which the runs with loss check the error.
 const ERROR_CHECK_CYCLE: u32 = 200;
 /// The number of runs that [`paper`] performs.
-pub const RUNS: u64 = 6;
+const RUNS: u64 = 6;
 
 /// The pair selection strategy of push-pull averaging. A cycle has as many exchanges as there are nodes. A node that takes part
 /// in f exchanges keeps 2^-f of its variance (Jelasity, Montresor, Babaoglu 2005).
@@ -199,22 +199,18 @@ pub(crate) fn run_with_loss<M: Method>(
     (0..cycles).map(after).collect()
 }
 
-/// Measures the variance reduction factors, then the effect of message loss. Calls `done` after each run.
-pub fn paper(size: Size, seeds: Seeds, done: &mut dyn FnMut()) -> Paper {
-    let seed = seeds.get(1);
+/// Measures the variance reduction factors, then the effect of message loss.
+pub fn paper(size: Size, runner: &Runner<'_>) -> Paper {
+    runner.plan(RUNS);
+    let seed = runner.seeds.get(1);
     let source = "Kempe, Dobra, Gehrke 2003; Jelasity, Montresor, Babaoglu 2005; Jesus, Baquero, Almeida 2009: gossip averaging";
     let mut paper = Paper { source, ..Paper::default() };
     let mut curves = Vec::new();
     let mut record = |claim: String, squares: &[f64], published: f64, hue: usize| {
-        paper.verdicts.push(Verdict::range(
-            claim,
-            variance_factor(squares),
-            published - size.tolerance,
-            published + size.tolerance,
-        ));
+        paper.verdicts.push(Verdict::around(claim, variance_factor(squares), published, size.tolerance));
         let points = (0..).zip(squares).map(|(cycle, square)| (f64::from(cycle), square / squares[0]));
         curves.push(Curve::new(format!("{published:.3} per cycle"), Style::Measured, hue, points));
-        done();
+        runner.count_run();
     };
     for (pairs, hue) in [Pairs::Distributed, Pairs::Random, Pairs::PerfectMatching].into_iter().zip(0..) {
         let claim = format!("variance factor per cycle, push-pull: {}", pairs.name());
@@ -229,9 +225,9 @@ pub fn paper(size: Size, seeds: Seeds, done: &mut dyn FnMut()) -> Paper {
 
     let at = |states: &[LossState], cycles: u32| states[cycles as usize - 1];
     let sums = run_with_loss::<Mass>(size.nodes / 10, ERROR_CHECK_CYCLE, false, seed, |node| node.method().sum);
-    done();
+    runner.count_run();
     let flows = run_with_loss::<Flows>(size.nodes / 10, ERROR_CHECK_CYCLE, true, seed, Averaging::estimate);
-    done();
+    runner.count_run();
     let (sum, flow) = (at(&sums, ERROR_CHECK_CYCLE), at(&flows, ERROR_CHECK_CYCLE));
     // Each cycle loses a fifth of the half that a node sends.
     let kept = (0..SUM_CHECK_CYCLE).fold(1.0, |kept, _| kept * 0.9);

@@ -1,18 +1,17 @@
 //! Improves on the tables of Demers et al. 1987: push while few sites have the rumor, then pull, and send a payload only to sites
 //! that lack it.
 
-use super::mean::Mean;
-use super::{Paper, Seeds, Verdict};
-use crate::epidemic::simulate;
+use super::{Mean, Paper, Runner, Verdict};
+use crate::epidemic::sample;
 use bruit_rumor::{Config, Exchange, Stop};
-use bruit_sim::runner::each;
 
 /// The number of runs. The claim holds only if none of them misses a site.
 pub const RUNS: u64 = 1000;
 const SITES: u32 = 1000;
 
-/// Runs push-then-pull and minimized push-pull. Calls `done` after each run.
-pub fn paper(runs: u64, threads: usize, seeds: Seeds, done: &mut dyn FnMut()) -> Paper {
+/// Runs push-then-pull and minimized push-pull.
+pub fn paper(runs: u64, runner: &Runner<'_>) -> Paper {
+    runner.plan(2 * runs);
     let counter = |k| Stop::Counter { feedback: true, k };
     let base = Config { minimize: true, ..Config::default() };
     let push_pull = Config { exchange: Exchange::PushPull, stop: counter(3), ..base.clone() };
@@ -22,26 +21,17 @@ pub fn paper(runs: u64, threads: usize, seeds: Seeds, done: &mut dyn FnMut()) ->
     for (name, config, traffic, last) in
         [("push-pull, minimized", push_pull, 1.35, 9.6), ("push, then pull", push_then_pull, 1.01, 9.0)]
     {
-        let [mut payloads, mut t_last, mut messages, mut missed] = [Mean::default(); 4];
-        let run = |i| simulate(&config, SITES, seeds.get(i)).expect("valid config");
-        for (_, metrics) in each(0..runs, threads, run, |_, _| {
-            done();
-            true
-        }) {
-            payloads.add(metrics.traffic);
-            t_last.add(metrics.last);
-            messages.add(metrics.messages);
-            missed.add(metrics.residue * f64::from(SITES));
-        }
+        let samples = sample(&config, SITES, runs, runner);
+        let missed = Mean::of(&samples, |run| run.residue * f64::from(SITES));
         let min_traffic = f64::from(SITES - 1) / f64::from(SITES);
         let row = |claim: &str, measured, low, high| Verdict::range(format!("{name}: {claim}"), measured, low, high);
         paper.verdicts.push(row("sites missed in all runs", missed.mean() * runs as f64, 0.0, 0.0));
-        paper.verdicts.push(row("payloads sent per site", payloads.mean(), min_traffic, traffic));
-        paper.verdicts.push(row("t_last, cycles", t_last.mean(), 0.0, last));
+        paper.verdicts.push(row("payloads sent per site", Mean::of(&samples, |run| run.traffic).mean(), min_traffic, traffic));
+        paper.verdicts.push(row("t_last, cycles", Mean::of(&samples, |run| run.last).mean(), 0.0, last));
         paper.notes.push(format!(
             "{name}: {:.1} messages per site in total, including requests and replies without a payload: the cost is one request \
              per cycle",
-            messages.mean()
+            Mean::of(&samples, |run| run.messages).mean()
         ));
     }
     paper

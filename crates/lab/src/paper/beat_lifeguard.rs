@@ -2,22 +2,17 @@
 //! false positives.
 
 use super::lifeguard::{Detector, Size, crashes, lifeguard, sweep};
-use super::{Paper, Seeds, Verdict};
+use super::{Paper, Runner, Verdict};
 use bruit_swim::{Config, Profile};
 
-/// Returns the number of runs that [`paper`] performs.
-pub fn runs(size: &Size) -> u64 {
-    size.cells(3) + size.crashes
-}
-
-/// Runs Lifeguard and bruit's detector on the grid of slow members, then times bruit's crash detection. Calls
-/// `done` after each run.
-pub fn paper(size: &Size, threads: usize, seeds: Seeds, done: &mut dyn FnMut()) -> Paper {
+/// Runs Lifeguard and bruit's detector on the grid of slow members, then times bruit's crash detection.
+pub fn paper(size: &Size, runner: &Runner<'_>) -> Paper {
+    runner.plan(size.cells(3) + size.crashes);
     let config = Config::of(Profile::Lan);
     let detector = |detects_pauses| Detector { config: config.clone(), detects_pauses };
-    let tallies = sweep(&[lifeguard(), detector(true), detector(false)], size, threads, seeds, done);
+    let tallies = sweep(&[lifeguard(), detector(true), detector(false)], size, runner);
     let [lifeguard, notified, unnotified] = [0, 1, 2].map(|i| tallies[i]);
-    let [first, all] = crashes(&config, size.crashes, threads, seeds, done);
+    let [first, all] = crashes(&config, size.crashes, runner);
     let at_most = |claim: &str, count: u64, max: u64| Verdict::range(claim, count as f64, 0.0, max as f64);
     Paper {
         source: "compared with Dadgar, Phillips, Currey 2017, Lifeguard with alpha 5, beta 6: 128 members, some slow for 120 s",

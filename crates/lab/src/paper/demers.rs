@@ -1,11 +1,9 @@
 //! Demers et al. 1987, tables 1 to 3: residue, traffic and delay of rumor mongering among 1,000 sites.
 
-use super::mean::Mean;
-use super::{Paper, Seeds, Verdict};
-use crate::epidemic::{Metrics, simulate};
+use super::{Mean, Paper, Runner, Verdict};
+use crate::epidemic::{Metrics, sample};
 use crate::plot::{Axis, Curve, Plot, Point, Style};
 use bruit_rumor::{Config, Exchange, Stop};
-use bruit_sim::runner::each;
 
 /// The number of sites, as in the paper.
 const SITES: u32 = 1000;
@@ -90,45 +88,18 @@ impl Table {
     }
 }
 
-/// The results for one row of a table, accumulated over many runs.
-#[derive(Default)]
-struct Measured {
-    residue: Mean,
-    traffic: Mean,
-    average: Mean,
-    average_useful: Mean,
-    last: Mean,
-}
-
-impl Measured {
-    fn add(&mut self, metrics: &Metrics) {
-        self.residue.add(metrics.residue);
-        self.traffic.add(metrics.traffic);
-        self.average.add(metrics.average);
-        self.average_useful.add(metrics.average_useful);
-        self.last.add(metrics.last);
-    }
-}
-
-/// Reproduces `table` on `threads` threads. Calls `done` after each run.
+/// Reproduces `table`.
 ///
 /// `share` is the fraction to perform of the runs that the published precision requires.
-pub fn paper(table: Table, rules: Rules, share: f64, threads: usize, seeds: Seeds, done: &mut dyn FnMut()) -> Paper {
+pub fn paper(table: Table, rules: Rules, share: f64, runner: &Runner<'_>) -> Paper {
+    let runs = |row: &Row| ((row.runs as f64 * share) as u64).max(20);
+    runner.plan(table.rows().iter().map(runs).sum());
     let mut paper = Paper { source: source(table), ..Paper::default() };
     let mut points = Vec::new();
     for row in table.rows() {
-        let config = table.config(row.k, rules);
-        let runs = ((row.runs as f64 * share) as u64).max(20);
-        let mut measured = Measured::default();
-        let run = |i| simulate(&config, SITES, seeds.get(i)).expect("valid config");
-        for (_, metrics) in each(0..runs, threads, run, |_, _| {
-            done();
-            true
-        }) {
-            measured.add(&metrics);
-        }
-        verdicts(&mut paper, table, row, &measured);
-        points.push((measured.traffic.mean(), measured.residue.mean()));
+        let samples = sample(&table.config(row.k, rules), SITES, runs(row), runner);
+        verdicts(&mut paper, table, row, &samples);
+        points.push((Mean::of(&samples, |run| run.traffic).mean(), Mean::of(&samples, |run| run.residue).mean()));
     }
     paper.plots.push(plot(table, points));
     paper.notes.push(String::from(
@@ -162,11 +133,6 @@ fn plot(table: Table, measured: Vec<(f64, f64)>) -> Plot {
     Plot { title: "Residue against traffic".into(), x, y, curves }
 }
 
-/// Returns the number of runs that [`paper`] performs for `table`.
-pub fn runs(table: Table, share: f64) -> u64 {
-    table.rows().iter().map(|row| ((row.runs as f64 * share) as u64).max(20)).sum()
-}
-
 fn source(table: Table) -> &'static str {
     match table {
         Table::One => "Demers et al. 1987, table 1: push, feedback, counter; 1,000 sites",
@@ -175,21 +141,22 @@ fn source(table: Table) -> &'static str {
     }
 }
 
-fn verdicts(paper: &mut Paper, table: Table, row: &Row, measured: &Measured) {
+fn verdicts(paper: &mut Paper, table: Table, row: &Row, samples: &[Metrics]) {
     let k = row.k;
+    let first_arrival = Mean::of(samples, |run| run.average);
     // Table 3 of the paper averages over first arrivals only.
-    let average = if table == Table::Three { &measured.average } else { &measured.average_useful };
-    let mut add = |metric: &str, measured: &Mean, (published, digit): (f64, f64)| {
+    let average = if table == Table::Three { first_arrival } else { Mean::of(samples, |run| run.average_useful) };
+    let mut add = |metric: &str, measured: Mean, (published, digit): (f64, f64)| {
         let published_error = if metric.starts_with("t_") { measured.error_for_runs(PUBLISHED_RUNS) } else { 0.0 };
         let slack = digit + 4.0 * libm::hypot(measured.error(), published_error);
         let claim = format!("k={k} {metric}");
-        paper.verdicts.push(Verdict::range(claim, measured.mean(), published - slack, published + slack));
+        paper.verdicts.push(Verdict::around(claim, measured.mean(), published, slack));
     };
-    add("residue s", &measured.residue, row.residue);
-    add("traffic m", &measured.traffic, row.traffic);
+    add("residue s", Mean::of(samples, |run| run.residue), row.residue);
+    add("traffic m", Mean::of(samples, |run| run.traffic), row.traffic);
     add("t_ave, cycles", average, row.average);
-    add("t_last, cycles", &measured.last, row.last);
+    add("t_last, cycles", Mean::of(samples, |run| run.last), row.last);
     if table != Table::Three {
-        paper.notes.push(format!("k={k}: mean time of first arrival is {:.2} cycles", measured.average.mean()));
+        paper.notes.push(format!("k={k}: mean time of first arrival is {:.2} cycles", first_arrival.mean()));
     }
 }

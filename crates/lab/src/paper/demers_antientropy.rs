@@ -1,11 +1,9 @@
 //! Demers et al. 1987, section 1.3: how fast push, pull and push-pull anti-entropy reach the last sites.
 
-use super::mean::Mean;
-use super::{Paper, Seeds, Verdict};
+use super::{Mean, Paper, Runner, Verdict};
 use crate::antientropy::{holders, item, nodes};
 use bruit_antientropy::{Config, Exchange};
 use bruit_kit::Set;
-use bruit_sim::runner::each;
 
 /// The number of sites. The paper's formulas assume that it is large.
 const SITES: u32 = 1000;
@@ -44,35 +42,18 @@ fn residue_after_cycle(exchange: Exchange, lacking: u32, seed: u64) -> f64 {
     1.0 - f64::from(holders(&cycles, 1)) / f64::from(SITES)
 }
 
-/// Runs each exchange mode `count` times from each initial condition. Calls `done` after each run.
-pub fn paper(count: u64, threads: usize, seeds: Seeds, done: &mut dyn FnMut()) -> Paper {
+/// Runs each exchange mode `count` times from each initial condition.
+pub fn paper(count: u64, runner: &Runner<'_>) -> Paper {
+    runner.plan(count * (MODES.len() * LACKING.len()) as u64);
     let source = "Demers et al. 1987, section 1.3: fraction p of 1,000 sites that lack an item after one cycle of anti-entropy";
-    let mut paper = Paper { source, ..Paper::default() };
+    let note = "bounds are four standard errors of this run around the formula; a site does not choose itself";
+    let mut paper = Paper { source, notes: vec![note.into()], ..Paper::default() };
     for ((name, exchange), lacking) in MODES.into_iter().flat_map(|mode| LACKING.map(|lacking| (mode, lacking))) {
-        let mut measured = Mean::default();
-        for (_, share) in each(
-            0..count,
-            threads,
-            |i| residue_after_cycle(exchange, lacking, seeds.get(i)),
-            |_, _| {
-                done();
-                true
-            },
-        ) {
-            measured.add(share);
-        }
+        let residues = runner.seeded(count, |seed| residue_after_cycle(exchange, lacking, seed));
+        let measured = Mean::of(&residues, |residue| *residue);
         let p = f64::from(lacking) / f64::from(SITES);
-        let (expected, slack) = (expected_residue(exchange, p), 4.0 * measured.error());
         let claim = format!("{name}, from p={p}");
-        paper.verdicts.push(Verdict::range(claim, measured.mean(), expected - slack, expected + slack));
+        paper.verdicts.push(Verdict::around(claim, measured.mean(), expected_residue(exchange, p), 4.0 * measured.error()));
     }
     paper
-        .notes
-        .push(String::from("bounds are four standard errors of this run around the formula; a site does not choose itself"));
-    paper
-}
-
-/// Returns the number of runs that [`paper`] performs.
-pub fn runs(count: u64) -> u64 {
-    count * (MODES.len() * LACKING.len()) as u64
 }

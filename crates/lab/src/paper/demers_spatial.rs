@@ -1,11 +1,10 @@
 //! Demers et al. 1987, section 3: partner selection by distance. Measures the growth of traffic per link on a line, and the load
 //! on the routers between subnets.
 
-use super::{Paper, Seeds, Verdict};
-use crate::epidemic::{Epidemic, One};
-use bruit_rumor::{Config, Exchange, Rumor, Stop};
+use super::{Mean, Paper, Runner, Verdict};
+use crate::epidemic::{Epidemic, One, endless};
+use bruit_rumor::{Config, Exchange, Rumor};
 use bruit_sim::cycles::{Complete, Cycles, Line, Overlay, Subnets};
-use bruit_sim::runner::each;
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -35,11 +34,6 @@ const SIZES: [u32; 3] = [8, 16, 32];
 /// The number of runs with subnet-aware partner selection, and of runs with uniform selection.
 const RUNS: u64 = 20;
 
-/// Returns the number of runs that [`paper`] performs.
-pub fn runs() -> u64 {
-    2 * ROWS.len() as u64 + 2 * RUNS * SIZES.len() as u64
-}
-
 /// Returns the mean number of contacts that cross a link of `line` per cycle, when each site pulls from one partner.
 fn traffic(line: Line, seed: u64) -> f64 {
     let config = Arc::new(Config { exchange: Exchange::Pull, every: bruit_sim::cycles::CYCLE, ..Config::default() });
@@ -60,14 +54,12 @@ pub struct SubnetResult {
     /// The number of contacts through a subnet's router per cycle, inbound and outbound.
     pub load: f64,
     /// The number of cycles until the rumor reached every node.
-    pub last: u64,
+    pub last: f64,
 }
 
 /// Spreads a rumor over `overlay`. The nodes are located in `nets`, whether or not `overlay` takes subnets into account.
 pub fn run_subnets<O: Overlay>(overlay: O, nets: Subnets, seed: u64) -> SubnetResult {
-    let stop = Stop::Counter { feedback: true, k: 1000 };
-    let config = Config { exchange: Exchange::PushPull, stop, ..Config::default() };
-    let mut epidemic = Epidemic::new(&config, overlay, seed).expect("valid config");
+    let mut epidemic = Epidemic::new(&endless(Exchange::PushPull), overlay, seed).expect("valid config");
     let through = Rc::new(RefCell::new(0_u64));
     let routers = through.clone();
     epidemic.cycles().tap(move |from, to, message| {
@@ -78,29 +70,32 @@ pub fn run_subnets<O: Overlay>(overlay: O, nets: Subnets, seed: u64) -> SubnetRe
     while epidemic.informed() < u64::from(nets.n) {
         epidemic.step();
     }
-    let cycles = epidemic.cycles().cycle();
+    let cycles = epidemic.cycles().cycle() as f64;
     let subnets = f64::from(nets.n.div_ceil(nets.size));
     let crossings = *through.borrow();
-    SubnetResult { load: crossings as f64 / subnets / cycles as f64, last: cycles }
+    SubnetResult { load: crossings as f64 / subnets / cycles, last: cycles }
 }
 
-/// Runs the lines, with up to `sites` sites, and then the subnets. Calls `done` after each run.
-pub fn paper(sites: u32, threads: usize, seeds: Seeds, done: &mut dyn FnMut()) -> Paper {
+/// Returns the mean results for `size` subnets of `size` nodes: with subnet-aware partner selection, and with uniform selection.
+pub(crate) fn compare_selection(size: u32, runs: u64, runner: &Runner<'_>) -> [SubnetResult; 2] {
+    let nets = Subnets { n: size * size, size };
+    let by_subnet = runner.seeded(runs, |seed| run_subnets(nets, nets, seed));
+    let uniform = runner.seeded(runs, |seed| run_subnets(Complete(nets.n), nets, seed));
+    [by_subnet, uniform]
+        .map(|all| SubnetResult { load: Mean::of(&all, |run| run.load).mean(), last: Mean::of(&all, |run| run.last).mean() })
+}
+
+/// Runs the lines, with up to `sites` sites, and then the subnets.
+pub fn paper(sites: u32, runner: &Runner<'_>) -> Paper {
+    runner.plan(2 * ROWS.len() as u64 + 2 * RUNS * SIZES.len() as u64);
+    let seeds = runner.seeds;
     let source = "Demers et al. 1987, section 3: partners chosen with a probability that falls as distance^-a";
     let mut paper = Paper { source, ..Paper::default() };
     let short = sites / 64;
     for Row { exponent, order, grows } in ROWS {
         let line = |i: u64| Line { n: if i == 0 { short } else { sites }, exponent };
-        let measured = each(
-            0..2,
-            threads,
-            |i| traffic(line(i), seeds.get(i)),
-            |_, _| {
-                done();
-                true
-            },
-        );
-        let [short_traffic, long_traffic] = [measured[0].1, measured[1].1];
+        let measured = runner.numbered(2, |i| traffic(line(i), seeds.get(i)));
+        let [short_traffic, long_traffic] = [measured[0], measured[1]];
         let claim = format!("a={exponent}: traffic per link grows as {order}, from {short} sites to {sites}");
         paper.verdicts.push(Verdict::near(claim, long_traffic / short_traffic, grows(sites.into()) / grows(short.into()), 0.12));
         paper.notes.push(format!(
@@ -108,25 +103,20 @@ pub fn paper(sites: u32, threads: usize, seeds: Seeds, done: &mut dyn FnMut()) -
         ));
     }
     for size in SIZES {
-        let nets = Subnets { n: size * size, size };
-        let mean = |runs: Vec<(u64, SubnetResult)>| {
-            let sum = runs.iter().fold((0.0, 0.0), |sum, (_, run)| (sum.0 + run.load, sum.1 + run.last as f64));
-            (sum.0 / RUNS as f64, sum.1 / RUNS as f64)
-        };
-        let mut progress = |_, _: &SubnetResult| {
-            done();
-            true
-        };
-        let (load, last) = mean(each(0..RUNS, threads, |i| run_subnets(nets, nets, seeds.get(i)), &mut progress));
-        let (uniform, uniform_last) =
-            mean(each(0..RUNS, threads, |i| run_subnets(Complete(nets.n), nets, seeds.get(i)), &mut progress));
+        let [by_subnet, uniform] = compare_selection(size, RUNS, runner);
         let row =
             |claim: &str, measured, low, high| Verdict::range(format!("{size} subnets of {size}: {claim}"), measured, low, high);
-        paper.verdicts.push(row("contacts per router per cycle", load, 1.8, 2.2));
-        paper.verdicts.push(row("cycles to reach all nodes, relative to uniform selection", last / uniform_last, 1.0, 2.0));
+        paper.verdicts.push(row("contacts per router per cycle", by_subnet.load, 1.8, 2.2));
+        paper.verdicts.push(row(
+            "cycles to reach all nodes, relative to uniform selection",
+            by_subnet.last / uniform.last,
+            1.0,
+            2.0,
+        ));
         paper.notes.push(format!(
-            "{size} subnets of {size}: uniform selection causes {uniform:.1} contacts per router per cycle and reaches all \
-             nodes in {uniform_last:.1} cycles; subnet-aware selection takes {last:.1}"
+            "{size} subnets of {size}: uniform selection causes {:.1} contacts per router per cycle and reaches all \
+             nodes in {:.1} cycles; subnet-aware selection takes {:.1}",
+            uniform.load, uniform.last, by_subnet.last
         ));
     }
     paper

@@ -1,10 +1,9 @@
 //! Gupta, Chandra, Goldszmidt 2001: SWIM's message load relative to the lower bound for any failure detector.
 
 use super::swim_false_positives::{failure_probability, probe_only_config};
-use super::{Paper, Seeds, Verdict};
+use super::{Paper, Runner, Seeds, Verdict};
 use crate::members::solo;
 use bruit_sim::Solo;
-use bruit_sim::runner::each;
 use bruit_swim::Swim;
 use std::time::Duration;
 
@@ -89,25 +88,12 @@ fn measure(row: &Row, n: u32, probes: u32, seeds: Seeds) -> Measured {
     Measured { load: sent as f64 / member_periods, mistakes: failed as f64 / member_periods }
 }
 
-/// Returns the number of runs that [`paper`] performs.
-#[must_use]
-pub fn runs(sizes: &[u32]) -> u64 {
-    (ROWS.len() * sizes.len()) as u64
-}
-
-/// Measures `probes` probes for each requirement and each group size. Calls `done` after each run.
-pub fn paper(sizes: &[u32], probes: u32, threads: usize, seeds: Seeds, done: &mut dyn FnMut()) -> Paper {
-    let run = |i: u64| {
-        let n = sizes[i as usize % sizes.len()];
-        measure(&ROWS[i as usize / sizes.len()], n, probes, seeds)
-    };
-    let measured: Vec<Measured> = each(0..runs(sizes), threads, run, |_, _| {
-        done();
-        true
-    })
-    .into_iter()
-    .map(|(_, measured)| measured)
-    .collect();
+/// Measures `probes` probes for each requirement and each group size.
+pub fn paper(sizes: &[u32], probes: u32, runner: &Runner<'_>) -> Paper {
+    let seeds = runner.seeds;
+    let cases: Vec<(&Row, u32)> = ROWS.iter().flat_map(|row| sizes.iter().map(move |n| (row, *n))).collect();
+    runner.plan(cases.len() as u64);
+    let measured = runner.map(&cases, |(row, n)| measure(row, *n, probes, seeds));
     let source =
         "Gupta, Chandra, Goldszmidt 2001: a member needs m messages per detection time for a mistake probability PM, p^m <= PM";
     let verdicts = ROWS.iter().zip(measured.chunks(sizes.len()));
@@ -128,12 +114,8 @@ fn verdicts_of(row: &Row, sizes: &[u32], measured: &[Measured], probes: u32) -> 
         let claim = format!("{label}: load / lower bound, at {:.2} messages per period", measured.load);
         verdicts.push(Verdict::near(claim, row.load_ratio(measured.load), row.load_ratio(row.load()), TOLERANCE));
         let slack = 4.0 * (row.mistakes / f64::from(probes)).sqrt();
-        verdicts.push(Verdict::range(
-            format!("{label}: mistake rate in {probes} probes"),
-            measured.mistakes,
-            0.0,
-            row.mistakes + slack,
-        ));
+        let claim = format!("{label}: mistake rate in {probes} probes");
+        verdicts.push(Verdict::range(claim, measured.mistakes, 0.0, row.mistakes + slack));
     }
     verdicts
 }

@@ -1,9 +1,8 @@
 //! Compares HyParView with Cyclon: the fraction of surviving nodes that a broadcast reaches after many nodes fail at once.
 
-use super::{Paper, Seeds, Verdict};
+use super::{Paper, Runner, Verdict};
 use crate::overlay::{Outcome, Protocol, Setup, run};
 use crate::plot::{Axis, Curve, Plot, Style};
-use bruit_sim::runner::each;
 
 /// The size of the experiment.
 #[derive(Clone, Copy, Debug)]
@@ -52,9 +51,6 @@ const SCENARIOS: [Scenario; 8] = [
     scenario(Protocol::Cyclon, 70, 12.0, 10.0, 16.0),
 ];
 
-/// The number of runs that [`paper`] performs.
-pub const RUNS: u64 = SCENARIOS.len() as u64;
-
 impl Scenario {
     fn name(&self) -> String {
         match self.protocol {
@@ -76,15 +72,12 @@ impl Scenario {
     }
 }
 
-/// Runs all scenarios on `threads` threads. Calls `done` after each run.
-pub fn paper(size: Size, threads: usize, seeds: Seeds, done: &mut dyn FnMut()) -> Paper {
-    let run = |i: u64| SCENARIOS[i as usize].run(size, seeds.get(1));
-    let outcomes = each(0..RUNS, threads, run, |_, _| {
-        done();
-        true
-    });
-    let measured: Vec<(&Scenario, Outcome)> =
-        outcomes.into_iter().map(|(i, outcome)| (&SCENARIOS[i as usize], outcome)).collect();
+/// Runs all scenarios.
+pub fn paper(size: Size, runner: &Runner<'_>) -> Paper {
+    runner.plan(SCENARIOS.len() as u64);
+    let seed = runner.seeds.get(1);
+    let outcomes = runner.map(&SCENARIOS, |scenario| scenario.run(size, seed));
+    let measured: Vec<(&Scenario, Outcome)> = SCENARIOS.iter().zip(outcomes).collect();
     let mut paper = Paper {
         source: "Leitão, Pereira, Rodrigues 2007, figure 2: HyParView and Cyclon after a mass failure",
         verdicts: measured.iter().map(|(scenario, outcome)| scenario.verdict(size, outcome)).collect(),

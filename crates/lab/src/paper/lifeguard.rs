@@ -1,10 +1,9 @@
 //! Dadgar, Phillips, Currey 2017, Lifeguard, section V: false positives caused by slow members.
 
-use super::{Paper, Seeds, Verdict};
+use super::{Paper, Runner, Verdict};
 use crate::members::solo;
 use bruit_proto::{Change, PeerId, Time};
 use bruit_sim::Stalls;
-use bruit_sim::runner::each;
 use bruit_swim::{Config, Event, Profile};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -63,11 +62,6 @@ impl Size {
     /// Returns the number of runs needed to cover the grid with `detectors` detectors.
     pub(super) fn cells(&self, detectors: u64) -> u64 {
         detectors * (self.members.len() * self.blocks.len() * self.opens.len()) as u64
-    }
-
-    /// Returns the number of runs that [`paper`] performs.
-    pub fn runs(&self) -> u64 {
-        self.cells(VARIANTS.len() as u64) + 2 * self.crashes
     }
 }
 
@@ -166,16 +160,14 @@ fn run_cell(detector: &Detector, slowness: Slowness, seed: u64) -> Tally {
     Tally { packets, ..*tally.borrow() }
 }
 
-/// Runs each detector over the grid with the same seeds and returns its totals. Calls `done` after each cell.
-pub fn sweep(detectors: &[Detector], size: &Size, threads: usize, seeds: Seeds, done: &mut dyn FnMut()) -> Vec<Tally> {
+/// Runs each detector over the grid with the same seeds and returns its totals.
+pub fn sweep(detectors: &[Detector], size: &Size, runner: &Runner<'_>) -> Vec<Tally> {
+    let seeds = runner.seeds;
     let grid = size.grid();
     let cells = grid.len();
     let run = |i: u64| run_cell(&detectors[i as usize / cells], grid[i as usize % cells], seeds.get(1 + i % cells as u64));
-    let tallies = each(0..size.cells(detectors.len() as u64), threads, run, |_, _| {
-        done();
-        true
-    });
-    let sum = |tallies: &[(u64, Tally)]| tallies.iter().fold(Tally::default(), |sum, (_, tally)| sum + *tally);
+    let tallies = runner.numbered(size.cells(detectors.len() as u64), run);
+    let sum = |tallies: &[Tally]| tallies.iter().fold(Tally::default(), |sum, tally| sum + *tally);
     tallies.chunks(cells).map(sum).collect()
 }
 
@@ -204,25 +196,22 @@ fn crash(config: &Config, seed: u64) -> [f64; 2] {
 }
 
 /// Returns the medians of the two times that [`crash`] measures, over `runs` crashes.
-pub(super) fn crashes(config: &Config, runs: u64, threads: usize, seeds: Seeds, done: &mut dyn FnMut()) -> [f64; 2] {
-    let run = |i| crash(config, seeds.get(i));
-    let runs = each(0..runs, threads, run, |_, _| {
-        done();
-        true
-    });
+pub(super) fn crashes(config: &Config, runs: u64, runner: &Runner<'_>) -> [f64; 2] {
+    let runs = runner.seeded(runs, |seed| crash(config, seed));
     [0, 1].map(|which| {
-        let mut times: Vec<f64> = runs.iter().map(|(_, times)| times[which]).collect();
+        let mut times: Vec<f64> = runs.iter().map(|times| times[which]).collect();
         times.sort_by(f64::total_cmp);
         times[times.len() / 2]
     })
 }
 
-/// Runs each variant over the grid, then times crash detection among healthy members. Calls `done` after each run.
-pub fn paper(size: &Size, threads: usize, seeds: Seeds, done: &mut dyn FnMut()) -> Paper {
+/// Runs each variant over the grid, then times crash detection among healthy members.
+pub fn paper(size: &Size, runner: &Runner<'_>) -> Paper {
+    runner.plan(size.cells(VARIANTS.len() as u64) + 2 * size.crashes);
     let source = "Dadgar, Phillips, Currey 2017, Lifeguard: 128 members, some slow for 120 s, alpha 5, beta 6";
     let mut paper = Paper { source, ..Paper::default() };
     let detectors = VARIANTS.each_ref().map(Variant::detector);
-    let tallies = sweep(&detectors, size, threads, seeds, done);
+    let tallies = sweep(&detectors, size, runner);
     let share = |part: u64, total: u64| part as f64 / total as f64;
     let mut row = |claim: &str, measured, low, high| paper.verdicts.push(Verdict::range(claim, measured, low, high));
     let swim = tallies[0];
@@ -247,7 +236,7 @@ pub fn paper(size: &Size, threads: usize, seeds: Seeds, done: &mut dyn FnMut()) 
     row("Lifeguard: packets relative to SWIM, published 1.106", packets, 1.05 - slack, 1.2 + slack);
     for which in [0, 4] {
         let name = VARIANTS[which].name;
-        let [first, all] = crashes(&detectors[which].config, size.crashes, threads, seeds, done);
+        let [first, all] = crashes(&detectors[which].config, size.crashes, runner);
         row(&format!("{name}: median time from crash to first detection, s"), first, 12.25 - 0.4, 12.25 + 0.4);
         row(&format!("{name}: further time until all members detect it, s"), all - first, 0.0, 0.6);
     }

@@ -7,6 +7,15 @@ pub struct Mean {
 }
 
 impl Mean {
+    /// Returns the mean of `metric` over `samples`.
+    pub fn of<T>(samples: &[T], metric: impl Fn(&T) -> f64) -> Mean {
+        let mut mean = Mean::default();
+        for sample in samples {
+            mean.add(metric(sample));
+        }
+        mean
+    }
+
     /// Adds the sample `x`.
     pub fn add(&mut self, x: f64) {
         self.n += 1.0;

@@ -1,10 +1,9 @@
 //! Compares bruit with the log that a well-known gossip visualization replays: ten nodes, of which five fail at once.
 
-use super::{Paper, Seeds, Verdict};
+use super::{Paper, Runner, Verdict};
 use crate::cluster::{cluster, id, join, name};
 use bruit_proto::Change;
 use bruit_sim::Links;
-use bruit_sim::runner::each;
 use bruit_stacks::{CoreConfig, Event, FullEvent};
 use std::time::Duration;
 
@@ -98,23 +97,19 @@ impl Log {
     }
 }
 
-/// Performs `runs` runs. Calls `done` after each.
-pub fn paper(runs: u64, threads: usize, seeds: Seeds, done: &mut dyn FnMut()) -> Paper {
-    let run_one = |i| run(seeds.get(i));
-    let logs = each(0..runs, threads, run_one, |_, _| {
-        done();
-        true
-    });
-    let all = || logs.iter().map(|(_, log)| log);
+/// Performs `runs` runs.
+pub fn paper(runs: u64, runner: &Runner<'_>) -> Paper {
+    runner.plan(runs);
+    let logs = runner.seeded(runs, run);
     let times = |select: fn(&Log) -> &[[Option<f64>; SURVIVORS as usize]; SURVIVORS as usize]| {
-        let mut times: Vec<f64> = all().flat_map(|log| select(log).iter().flatten().flatten().copied()).collect();
+        let mut times: Vec<f64> = logs.iter().flat_map(|log| select(log).iter().flatten().flatten().copied()).collect();
         times.sort_by(f64::total_cmp);
         [times.first(), times.last()].map(|at| at.map_or(f64::INFINITY, |at| at - FAIL_AT.as_secs_f64()))
     };
     let (fail, pairs) = (FAIL_AT.as_secs_f64(), f64::from(SURVIVORS * SURVIVORS));
     let ([first, _], [_, last]) = (times(|log| &log.suspected), times(|log| &log.removed));
-    let min_removals = all().map(Log::removals).min().unwrap_or(0);
-    let false_removals: u32 = all().map(|log| log.false_removals).sum();
+    let min_removals = logs.iter().map(Log::removals).min().unwrap_or(0);
+    let false_removals: u32 = logs.iter().map(|log| log.false_removals).sum();
     Paper {
         source: "gossip visualization by R. Moelker: its log of ten nodes, five of which fail at t = 100 s",
         verdicts: vec![
@@ -123,7 +118,7 @@ pub fn paper(runs: u64, threads: usize, seeds: Seeds, done: &mut dyn FnMut()) ->
             Verdict::range("time to the first suspicion, s, published 13", first, 0.0, SUSPECTED[0] - fail),
             Verdict::range("time to the last removal, s, published 37", last, 0.0, REMOVED[1] - fail),
         ],
-        drawing: logs.first().map(|(_, log)| log.draw()).unwrap_or_default(),
+        drawing: logs.first().map(Log::draw).unwrap_or_default(),
         notes: vec![
             ". not suspected, ? suspected, digit: how many of the five survivors declared it dead. The published log is \
              from another program, which gossips heartbeats: it suspects a node 13 to 17 s after the failure and removes it \

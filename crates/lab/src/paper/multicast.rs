@@ -1,11 +1,8 @@
 //! Compares centralized multicast, tree multicast and gossip on the same workload with 10 to 100,000 nodes, and runs SRM's star.
 
-use super::mean::Mean;
-use super::{Paper, Seeds, Verdict};
+use super::{Mean, Paper, Runner, Seeds, Verdict};
 use crate::multicast::{MailScenario, Outcome, TreeSetup, gossip, mail, overflow, requests, tree};
 use bruit_multicast::Repair;
-use bruit_sim::runner::each;
-use bruit_sim::sort_by_key;
 
 /// The maximum number of children of a tree node.
 const FAN_OUT: u32 = 4;
@@ -33,11 +30,6 @@ impl Runs {
     /// Returns the experiment with up to 100,000 nodes.
     pub fn full() -> Runs {
         Runs { sizes: &[10, 100, 1000, 10_000, 100_000], stars: &[(10, 4, 1000), (100, 10, 200), (100, 50, 200), (1000, 32, 20)] }
-    }
-
-    /// Returns the number of runs that [`paper`] performs. A scenario that uses several seeds counts as one run.
-    pub fn count(&self) -> u64 {
-        (self.sizes.len() * SCENARIOS.len()) as u64 + self.stars.iter().map(|star| star.2).sum::<u64>()
     }
 }
 
@@ -228,26 +220,21 @@ fn cut_off(measured: &Measured, expected_missed: u64, repair: &str, rows: &mut R
     rows.exactly(&format!("tree: nodes missed after the tree is rebuilt, {repair}"), measured.outcome.missed, expected_missed);
 }
 
-/// Runs every scenario at every size, then the SRM stars. Calls `done` after each run.
-pub fn paper(runs: &Runs, threads: usize, seeds: Seeds, done: &mut dyn FnMut()) -> Paper {
+/// Runs every scenario at every size, then the SRM stars.
+pub fn paper(runs: &Runs, runner: &Runner<'_>) -> Paper {
     let source = "multicast of one item by direct mail (Demers et al. 1987), along a tree (RMTP 1996, SRM 1997) and by gossip";
     let mut paper = Paper { source, ..Paper::default() };
-    let scenarios = SCENARIOS.len() as u64;
-    let numbers = 0..runs.sizes.len() as u64 * scenarios;
-    let size = |number: u64| runs.sizes[(number / scenarios) as usize];
-    let run = |number: u64| (SCENARIOS[(number % scenarios) as usize].run)(size(number), seeds);
-    let mut measured = each(numbers, threads, run, |_, _| {
-        done();
-        true
-    });
-    // Group the rows by scenario, in order of cluster size.
-    sort_by_key(&mut measured, |(number, _)| (number % scenarios, number / scenarios));
-    for (number, measured) in &measured {
-        let n = size(*number);
-        (SCENARIOS[(number % scenarios) as usize].check)(n, measured, &mut Rows { n, verdicts: &mut paper.verdicts });
+    let seeds = runner.seeds;
+    let cases: Vec<(&Scenario, u32)> =
+        SCENARIOS.iter().flat_map(|scenario| runs.sizes.iter().map(move |n| (scenario, *n))).collect();
+    // A scenario that uses several seeds counts as one run.
+    runner.plan(cases.len() as u64 + runs.stars.iter().map(|star| star.2).sum::<u64>());
+    let measured = runner.map(&cases, |(scenario, n)| (scenario.run)(*n, seeds));
+    for ((scenario, n), measured) in cases.into_iter().zip(&measured) {
+        (scenario.check)(n, measured, &mut Rows { n, verdicts: &mut paper.verdicts });
     }
     for (members, c2, runs) in runs.stars.iter().copied() {
-        star(&mut paper, (members, c2, runs), threads, seeds, done);
+        star(&mut paper, members, c2, runs, runner);
     }
     paper.notes.extend([
         format!(
@@ -267,17 +254,11 @@ pub fn paper(runs: &Runs, threads: usize, seeds: Seeds, done: &mut dyn FnMut()) 
 }
 
 /// Checks Floyd et al. 1997: in a star of G members, a loss at the source causes 1 + (G - 2) / C2 repair requests.
-fn star(paper: &mut Paper, (members, c2, runs): (u32, u32, u64), threads: usize, seeds: Seeds, done: &mut dyn FnMut()) {
-    let [mut request_count, mut repair_count, mut missed] = [Mean::default(); 3];
-    let run = |i| requests(members, c2, seeds.get(i));
-    for (_, measured) in each(0..runs, threads, run, |_, _| {
-        done();
-        true
-    }) {
-        request_count.add(measured.0 as f64);
-        repair_count.add(measured.1 as f64);
-        missed.add(measured.2 as f64);
-    }
+fn star(paper: &mut Paper, members: u32, c2: u32, runs: u64, runner: &Runner<'_>) {
+    let counts = runner.seeded(runs, |seed| requests(members, c2, seed));
+    let request_count = Mean::of(&counts, |(requests, _, _)| *requests as f64);
+    let repair_count = Mean::of(&counts, |(_, repairs, _)| *repairs as f64);
+    let missed = Mean::of(&counts, |(_, _, missed)| *missed as f64);
     // The formula assumes that the first request is sent at the start of the interval. It is actually 1/G of the way into it.
     let (expected, slack) = (1.0 + f64::from(members - 2) / f64::from(c2), 4.0 * request_count.error() + 1.0 / f64::from(c2));
     let mut row = |claim: &str, measured, low, high| {

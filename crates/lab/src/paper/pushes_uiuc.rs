@@ -1,11 +1,9 @@
 //! The gossip lecture of the University of Illinois (I. Gupta, CS 425): b pushes per round, with and without packet loss.
 
-use super::mean::Mean;
-use super::{Paper, Seeds, Verdict};
-use crate::epidemic::Epidemic;
-use bruit_rumor::{Config, Exchange, Stop};
+use super::{Mean, Paper, Runner, Verdict};
+use crate::epidemic::{Epidemic, endless};
+use bruit_rumor::{Config, Exchange};
 use bruit_sim::cycles::Complete;
-use bruit_sim::runner::each;
 
 /// The number of runs per row.
 pub const RUNS: u64 = 400;
@@ -17,16 +15,10 @@ const LOSSY_CONTACTS: [u32; 2] = [2, 4];
 /// The message loss rate of the runs with loss, in parts per million.
 pub const LOSS_PPM: u32 = 500_000;
 
-/// Returns the number of runs that [`paper`] performs.
-pub fn runs(runs: u64) -> u64 {
-    (ROWS.len() + 2 * LOSSY_CONTACTS.len()) as u64 * runs
-}
-
 /// Returns the number of uninformed nodes, initially and after each round until there are none. Informed nodes push to `contacts`
 /// peers per round and never lose interest.
 fn uninformed(contacts: u32, loss_ppm: u32, seed: u64) -> Vec<u64> {
-    let stop = Stop::Counter { feedback: true, k: 1000 };
-    let config = Config { exchange: Exchange::Push, stop, contacts, ..Config::default() };
+    let config = Config { contacts, ..endless(Exchange::Push) };
     let mut epidemic = Epidemic::new(&config, Complete(NODES), seed).expect("valid config");
     epidemic.cycles().set_loss(loss_ppm);
     let mut uninformed = vec![u64::from(NODES) - 1];
@@ -45,26 +37,12 @@ pub struct Measured {
 }
 
 impl Measured {
-    /// Averages `runs` runs with `contacts` contacts per node and round. Calls `done` after each run.
-    pub fn of(runs: u64, threads: usize, seeds: Seeds, contacts: u32, loss_ppm: u32, done: &mut dyn FnMut()) -> Measured {
-        let all = each(
-            0..runs,
-            threads,
-            |i| uninformed(contacts, loss_ppm, seeds.get(i)),
-            |_, _| {
-                done();
-                true
-            },
-        );
-        let rounds = all.iter().map(|(_, run)| run.len()).max().unwrap_or(0);
-        let mut measured = Measured { uninformed: vec![Mean::default(); rounds], last: Mean::default() };
-        for (_, run) in all {
-            measured.last.add((run.len() - 1) as f64);
-            for (round, mean) in measured.uninformed.iter_mut().enumerate() {
-                mean.add(run.get(round).copied().unwrap_or(0) as f64);
-            }
-        }
-        measured
+    /// Averages `runs` runs with `contacts` contacts per node and round.
+    pub fn of(runs: u64, contacts: u32, loss_ppm: u32, runner: &Runner<'_>) -> Measured {
+        let all = runner.seeded(runs, |seed| uninformed(contacts, loss_ppm, seed));
+        let rounds = all.iter().map(Vec::len).max().unwrap_or(0);
+        let after = |round: usize| Mean::of(&all, |run| run.get(round).copied().unwrap_or(0) as f64);
+        Measured { uninformed: (0..rounds).map(after).collect(), last: Mean::of(&all, |run| (run.len() - 1) as f64) }
     }
 
     fn after(&self, round: usize) -> f64 {
@@ -90,13 +68,14 @@ impl Measured {
     }
 }
 
-/// Performs `runs` runs of each row. Calls `done` after each.
-pub fn paper(runs: u64, threads: usize, seeds: Seeds, done: &mut dyn FnMut()) -> Paper {
+/// Performs `runs` runs of each row.
+pub fn paper(runs: u64, runner: &Runner<'_>) -> Paper {
+    runner.plan((ROWS.len() + 2 * LOSSY_CONTACTS.len()) as u64 * runs);
     let source = "I. Gupta, CS 425, gossip: c ln n rounds of b pushes inform y = (n+1) - n^-(cb-2) nodes; 1,000 nodes";
     let mut paper = Paper { source, ..Paper::default() };
     let n = f64::from(NODES);
     for (b, c) in ROWS {
-        let measured = Measured::of(runs, threads, seeds, b, 0, done);
+        let measured = Measured::of(runs, b, 0, runner);
         let (rounds, contacts) = (libm::ceil(c * libm::log(n)) as usize, f64::from(b));
         let formula = 1.0 - libm::pow(n, 2.0 - c * contacts) / n;
         let claim = format!("b={b} c={c}: fraction informed after {rounds} rounds, formula {formula:.6}");
@@ -104,7 +83,7 @@ pub fn paper(runs: u64, threads: usize, seeds: Seeds, done: &mut dyn FnMut()) ->
         let claim = format!("b={b}: pushes received per node per round, estimated from the decay of uninformed nodes");
         let (push_rate, slack) = measured.push_rate();
         let slack = slack + 0.03 * contacts;
-        paper.verdicts.push(Verdict::range(claim, push_rate, contacts - slack, contacts + slack));
+        paper.verdicts.push(Verdict::around(claim, push_rate, contacts, slack));
         let discrete = libm::pow(n, 1.0 - c * contacts + contacts / libm::log1p(contacts));
         paper.notes.push(format!(
             "b={b} c={c}: {:.4} nodes are uninformed, formula {:.4}; with discrete rounds the informed nodes grow by a factor of \
@@ -114,7 +93,7 @@ pub fn paper(runs: u64, threads: usize, seeds: Seeds, done: &mut dyn FnMut()) ->
         ));
     }
     for b in LOSSY_CONTACTS {
-        let [lossy, half] = [(b, LOSS_PPM), (b / 2, 0)].map(|(b, loss)| Measured::of(runs, threads, seeds, b, loss, done));
+        let [lossy, half] = [(b, LOSS_PPM), (b / 2, 0)].map(|(b, loss)| Measured::of(runs, b, loss, runner));
         let claim = format!("b={b}, 50 % loss: rounds to inform all nodes, minus the rounds for b={} without loss", b / 2);
         let slack = 0.5 + 4.0 * lossy.last.error();
         paper.verdicts.push(Verdict::range(claim, lossy.last.mean() - half.last.mean(), -slack, slack));

@@ -1,10 +1,9 @@
 //! The cost of reconciling a million items between two nodes with each anti-entropy method, compared with the analytical
 //! expectation and the information-theoretic lower bound.
 
-use super::{Paper, Seeds, Verdict};
+use super::{Paper, Runner, Verdict};
 use crate::antientropy::pair::{Age, Cost, RECENT_WINDOW, Setup, common, reconcile};
 use bruit_antientropy::{Compare, Config};
-use bruit_sim::runner::each;
 
 /// The encoded size of a version, in bytes: the timestamp, one byte for its activation delay, and the key.
 const VERSION_BYTES: f64 = 17.0;
@@ -60,10 +59,12 @@ const METHODS: [Method; 6] = [
 ];
 
 /// The number of runs that [`paper`] performs.
-pub const RUNS: u64 = 3 * METHODS.len() as u64 + 6;
+const RUNS: u64 = 3 * METHODS.len() as u64 + 6;
 
-/// Reconciles two nodes with each method. Calls `done` after each run.
-pub fn paper(size: Size, threads: usize, seeds: Seeds, done: &mut dyn FnMut()) -> Paper {
+/// Reconciles two nodes with each method.
+pub fn paper(size: Size, runner: &Runner<'_>) -> Paper {
+    runner.plan(RUNS);
+    let seeds = runner.seeds;
     let source = "Demers et al. 1987, section 1.3, and Merkle trees: bytes and round trips of two nodes that differ in d items";
     let mut paper = Paper { source, ..Paper::default() };
     let (narrow, wide) = (common::<0>(size.items), common::<16>(size.items));
@@ -84,11 +85,9 @@ pub fn paper(size: Size, threads: usize, seeds: Seeds, done: &mut dyn FnMut()) -
             }
         }
     };
-    for (i, cost) in each(0..RUNS, threads, run, |_, _| {
-        done();
-        true
-    }) {
-        let (method, k) = ((i / 3) as usize, (i % 3) as usize);
+    for (i, cost) in runner.numbered(RUNS, run).into_iter().enumerate() {
+        let method = i / 3;
+        let k = i % 3;
         match METHODS.get(method) {
             Some(method) => verdicts(&mut paper, size, method, size.differ[k], &cost),
             None if method == METHODS.len() => range_based_verdict(&mut paper, [1, 10, 100][k], size.published[k], &cost),
@@ -142,12 +141,8 @@ fn range_based_verdict(paper: &mut Paper, differ: u64, published: f64, cost: &Co
 fn sketch_verdicts(paper: &mut Paper, differ: u64, max_bytes: f64, cost: &Cost) {
     let measured = |value: f64| if cost.equal { value } else { f64::NAN };
     let mut claim = |metric: &str, measured, low, high| {
-        paper.verdicts.push(Verdict::range(
-            format!("rateless sketch, d={differ}: {metric} to find the difference"),
-            measured,
-            low,
-            high,
-        ));
+        let claim = format!("rateless sketch, d={differ}: {metric} to find the difference");
+        paper.verdicts.push(Verdict::range(claim, measured, low, high));
     };
     claim("bytes", measured(cost.bytes as f64), lower_bound(differ), max_bytes);
     claim("round trips", measured(cost.round_trips), 1.0, MAX_SKETCH_TRIPS);

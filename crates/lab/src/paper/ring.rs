@@ -3,10 +3,9 @@
 mod scheme;
 mod table;
 
-use super::{Paper, Seeds, Verdict};
+use super::{Paper, Runner, Seeds, Verdict};
 use bruit_proto::{PeerId, mix};
 use bruit_ring::Ring;
-use bruit_sim::runner::each;
 use scheme::{Bounded, Bounds, Circle, Jump, Maglev, Rendezvous, Scheme};
 use std::time::Duration;
 use table::{Measured, Table};
@@ -29,7 +28,7 @@ impl Size {
     pub const QUICK: Size = Size { nodes: &[10, 100], keys: 500_000 };
 
     /// Returns the number of runs that [`paper`] performs.
-    pub fn runs(&self) -> u64 {
+    fn runs(&self) -> u64 {
         (self.nodes.len() * SCHEMES.len()) as u64 * u64::from(BATCHES)
     }
 }
@@ -92,8 +91,10 @@ fn run<S: Scheme>(n: u32, keys: u32, batch: u32, seeds: Seeds, clock: Clock<'_>)
 /// The standard deviation of the nodes' shares of the circle, by points per node (Lamping, Veach 2014, figure 2).
 const PUBLISHED_STD_DEV: [(u64, f64); 3] = [(10, 0.3151810), (100, 0.0996996), (1000, 0.0315723)];
 
-/// Runs each scheme at each cluster size. Calls `done` after each run.
-pub fn paper(size: Size, threads: usize, seeds: Seeds, clock: Clock<'_>, done: &mut dyn FnMut()) -> Paper {
+/// Runs each scheme at each cluster size.
+pub fn paper(size: Size, clock: Clock<'_>, runner: &Runner<'_>) -> Paper {
+    runner.plan(size.runs());
+    let seeds = runner.seeds;
     let source =
         "Karger 1997, Thaler 1998, Lamping 2014, Eisenbud 2016, Mirrokni 2018: consistent hashing compared with bruit's ring";
     let batch = |i: u64| {
@@ -101,18 +102,13 @@ pub fn paper(size: Size, threads: usize, seeds: Seeds, clock: Clock<'_>, done: &
         let (scheme, n) = (&SCHEMES[cluster / size.nodes.len()], size.nodes[cluster % size.nodes.len()]);
         (scheme.run)(n, size.keys / BATCHES, batch, seeds, clock)
     };
-    let batches = each(0..size.runs(), threads, batch, |_, _| {
-        done();
-        true
-    });
-    let batches: Vec<Batch> = batches.into_iter().map(|batch| batch.1).collect();
+    let batches = runner.numbered(size.runs(), batch);
     let table = Table::of(size, &batches);
     let mut verdicts = Vec::new();
     for (scheme, measured) in table.rows() {
-        size.nodes
-            .iter()
-            .zip(measured)
-            .for_each(|(n, measured)| verdicts.extend(scheme_verdicts(scheme, *n, size.keys, measured)));
+        for (n, measured) in size.nodes.iter().zip(measured) {
+            verdicts.extend(scheme_verdicts(scheme, *n, size.keys, measured));
+        }
     }
     verdicts.extend(
         PUBLISHED_STD_DEV.map(|(points, published)| std_dev_verdict(size.nodes[size.nodes.len() - 1], points, published)),

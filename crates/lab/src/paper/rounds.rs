@@ -1,11 +1,10 @@
 //! The number of rounds until a rumor reaches all nodes by push, pull and push-pull, compared with the published formulas.
 
-use super::mean::Mean;
-use super::{Paper, Seeds, Verdict};
-use crate::epidemic::simulate_until_all_informed;
+use super::{Mean, Paper, Runner, Verdict};
+use crate::epidemic::{Epidemic, endless};
 use crate::plot::{Axis, Curve, Plot, Point, Style};
-use bruit_rumor::{Config, Exchange, Stop};
-use bruit_sim::runner::each;
+use bruit_rumor::Exchange;
+use bruit_sim::cycles::Complete;
 
 /// The number of runs for clusters of fewer than 2^16 nodes. Larger clusters get a tenth as many.
 pub const RUNS: u64 = 40;
@@ -44,8 +43,9 @@ const MODES: [Mode; 3] = [
     },
 ];
 
-/// Measures each exchange mode at each of `sizes`, given as exponents of two. Calls `done` after each run.
-pub fn paper(sizes: &[u32], runs: u64, threads: usize, seeds: Seeds, done: &mut dyn FnMut()) -> Paper {
+/// Measures each exchange mode at each of `sizes`, given as exponents of two.
+pub fn paper(sizes: &[u32], runs: u64, runner: &Runner<'_>) -> Paper {
+    runner.plan(MODES.len() as u64 * sizes.iter().map(|size| runs_for_size(*size, runs)).sum::<u64>());
     let source = "Pittel 1987; Karp et al. 2000; Doerr, Kostrygin 2017: rounds to inform all nodes, if no node loses interest";
     let note = "for every n, push takes 1.1 to 1.5 rounds more than its formula and pull 0.5 to 1.25: the theorems' O(1) term";
     let mut paper = Paper { source, notes: vec![note.into()], ..Paper::default() };
@@ -53,7 +53,8 @@ pub fn paper(sizes: &[u32], runs: u64, threads: usize, seeds: Seeds, done: &mut 
     for (mode, hue) in MODES.iter().zip(0..) {
         let mut points = Vec::new();
         for size in sizes {
-            let (x, measured) = (f64::from(1u32 << size), mode.rounds(*size, runs, threads, seeds, done));
+            let x = f64::from(1u32 << size);
+            let measured = rounds_to_inform_all(mode.exchange, 1 << size, runs_for_size(*size, runs), runner);
             // Rounds are integers, so even identical runs determine the mean only to within half a round each.
             let min_error = 0.5 / (runs_for_size(*size, runs) as f64).sqrt();
             let (formula, slack) = ((mode.formula)(x), 4.0 * measured.error().max(min_error));
@@ -72,28 +73,18 @@ pub fn paper(sizes: &[u32], runs: u64, threads: usize, seeds: Seeds, done: &mut 
     paper
 }
 
-impl Mode {
-    /// Returns the mean number of rounds to inform 2^`size` nodes.
-    fn rounds(&self, size: u32, runs: u64, threads: usize, seeds: Seeds, done: &mut dyn FnMut()) -> Mean {
-        // The counter limit is never reached, so rumors stay hot.
-        let config = Config { exchange: self.exchange, stop: Stop::Counter { feedback: true, k: 1000 }, ..Config::default() };
-        let run = |i| simulate_until_all_informed(&config, 1 << size, seeds.get(i)).expect("valid config");
-        let mut last = Mean::default();
-        for (_, metrics) in each(0..runs_for_size(size, runs), threads, run, |_, _| {
-            done();
-            true
-        }) {
-            last.add(metrics.last);
+/// Returns the mean number of rounds until `exchange` has informed all `n` nodes, if none loses interest.
+pub(super) fn rounds_to_inform_all(exchange: Exchange, n: u32, runs: u64, runner: &Runner<'_>) -> Mean {
+    let samples = runner.seeded(runs, |seed| {
+        let mut epidemic = Epidemic::new(&endless(exchange), Complete(n), seed).expect("valid config");
+        while epidemic.informed() < u64::from(n) && !epidemic.is_over() {
+            epidemic.step();
         }
-        last
-    }
+        epidemic.metrics()
+    });
+    Mean::of(&samples, |metrics| metrics.last)
 }
 
 fn runs_for_size(size: u32, runs: u64) -> u64 {
     if size < 16 { runs } else { runs.div_ceil(10) }
-}
-
-/// Returns the number of runs that [`paper`] performs.
-pub fn runs(sizes: &[u32], runs: u64) -> u64 {
-    MODES.len() as u64 * sizes.iter().map(|size| runs_for_size(*size, runs)).sum::<u64>()
 }

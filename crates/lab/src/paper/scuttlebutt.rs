@@ -3,9 +3,8 @@
 mod cluster;
 mod precise;
 
-use super::{Paper, Seeds, Verdict};
+use super::{Paper, Runner, Verdict};
 use crate::plot::{Axis, Curve, Plot, Style};
-use bruit_sim::runner;
 use bruit_state::{Order, State};
 use cluster::{Cluster, Participant};
 pub use cluster::{Setup, Staleness};
@@ -140,26 +139,19 @@ fn steady(seed: u64) -> Vec<Staleness> {
     vec![cluster.stale()]
 }
 
-/// Returns the number of runs that [`paper`] performs: `each` per ordering, and `each` with unbounded messages.
-#[must_use]
-pub fn runs(each: u64) -> u64 {
-    (ROWS.len() as u64 + 1) * each
-}
-
-/// Performs `each` runs per ordering on `threads` threads. Calls `done` after each run.
+/// Performs `each` runs per ordering.
 ///
 /// `tolerance` is the accepted relative difference from the re-run.
-pub fn paper(each: u64, tolerance: f64, threads: usize, seeds: Seeds, done: &mut dyn FnMut()) -> Paper {
+pub fn paper(each: u64, tolerance: f64, runner: &Runner<'_>) -> Paper {
+    let runs = (ROWS.len() as u64 + 1) * each;
+    runner.plan(runs);
+    let seeds = runner.seeds;
     // The runs of each row come first, followed by the runs with unbounded messages.
     let run_one = |i: u64| match ROWS.get((i / each) as usize) {
         Some(row) => run(Setup::PUBLISHED, row.strategy, seeds.get(1 + i % each)),
         None => steady(seeds.get(1 + i % each)),
     };
-    let series = runner::each(0..runs(each), threads, run_one, |_, _| {
-        done();
-        true
-    });
-    let series: Vec<Vec<Staleness>> = series.into_iter().map(|(_, samples)| samples).collect();
+    let series = runner.numbered(runs, run_one);
     let (orders, unbounded) = series.split_at(ROWS.len() * each as usize);
     let (mut claims, mut curves) = (Vec::new(), Vec::new());
     for (hue, (row, series)) in ROWS.iter().zip(orders.chunks(each as usize)).enumerate() {

@@ -1,12 +1,10 @@
 //! Rounds until a broadcast reaches all members: compares the formula of Serf's convergence page with simulated SWIM updates.
 
-use super::{Paper, Seeds, Verdict};
-use crate::members::solo;
+use super::{Paper, Runner, Verdict};
+use crate::members::{change_tags, solo};
 use crate::plot::{Axis, Curve, Plot, Style};
-use bruit_proto::Tags;
 use bruit_sim::Links;
-use bruit_sim::runner::each;
-use bruit_swim::{Config, Profile, Swim};
+use bruit_swim::{Config, Profile};
 use std::time::Duration;
 
 /// The number of peers that a member gossips to per round: memberlist's `GossipNodes`.
@@ -54,30 +52,21 @@ pub fn expected_rounds(n: u32, loss: f64) -> u32 {
 fn rounds(n: u32, loss_ppm: u32, seed: u64) -> u32 {
     let mut solo = solo(n, seed, Config { gossip_every: ROUND, ..Config::memberlist(Profile::Lan) });
     solo.set_links(Links { spread_us: 0, loss_ppm, ..Links::default() });
-    let origin = (seed % u64::from(n)) as u32;
-    let tags: Tags = [("v", "2")].into_iter().collect();
-    solo.command(origin, |swim, cx| swim.set_tags(cx, tags)).expect("tags are within the size limit");
-    let (id, incarnation) = (solo.protocol(origin).me().id(), solo.protocol(origin).me().incarnation);
-    let informed = |swim: &&Swim| swim.member(id).is_some_and(|member| member.incarnation == incarnation);
+    let has_update = change_tags(&mut solo, (seed % u64::from(n)) as u32);
     // A packet sent at the start of the first time bucket is delivered in the second.
     solo.run(ROUND);
     for round in 1..MAX_ROUNDS {
         solo.run(ROUND);
-        if solo.protocols().filter(informed).count() as f64 >= CONVERGED * f64::from(n) {
+        if solo.protocols().filter(|swim| has_update(swim)).count() as f64 >= CONVERGED * f64::from(n) {
             return round;
         }
     }
     MAX_ROUNDS
 }
 
-/// Returns the number of runs that [`paper`] performs.
-#[must_use]
-pub fn runs(sizes: &[u32], runs: u64) -> u64 {
-    (LOSSES.len() * sizes.len()) as u64 * runs
-}
-
-/// Runs `runs` broadcasts for each group size, without and with loss. Calls `done` after each.
-pub fn paper(sizes: &[u32], runs: u64, threads: usize, seeds: Seeds, done: &mut dyn FnMut()) -> Paper {
+/// Runs `runs` broadcasts for each group size, without and with loss.
+pub fn paper(sizes: &[u32], runs: u64, runner: &Runner<'_>) -> Paper {
+    runner.plan((LOSSES.len() * sizes.len()) as u64 * runs);
     let source = "Serf's convergence page: rounds to inform 99.99 % of members with fan-out 3, against memberlist's rules \
                   in strict rounds";
     let mut paper = Paper { source, notes: vec![NOTE.into()], ..Paper::default() };
@@ -85,23 +74,12 @@ pub fn paper(sizes: &[u32], runs: u64, threads: usize, seeds: Seeds, done: &mut 
     for (hue, loss_ppm) in LOSSES.into_iter().enumerate() {
         let (loss, mut points) = (f64::from(loss_ppm) / 1e6, Vec::new());
         for n in sizes.iter().copied() {
-            let mut all: Vec<u32> = Vec::new();
-            for (_, round) in each(
-                0..runs,
-                threads,
-                |i| rounds(n, loss_ppm, seeds.get(i)),
-                |_, _| {
-                    done();
-                    true
-                },
-            ) {
-                all.push(round);
-            }
+            let mut all = runner.seeded(runs, |seed| rounds(n, loss_ppm, seed));
             all.sort_unstable();
             let (measured, group) = (f64::from(all[all.len() / 2]), format!("{n} members, {:.0} % loss", 100.0 * loss));
             let (serf, expected) = (f64::from(serf_rounds(n, loss)), f64::from(expected_rounds(n, loss)));
             let claim = format!("{group}: median rounds; the recurrence gives {expected}");
-            paper.verdicts.push(Verdict::range(claim, measured, expected - 1.0, expected + 1.0));
+            paper.verdicts.push(Verdict::around(claim, measured, expected, 1.0));
             let claim = format!("{group}: rounds relative to the {serf} of Serf's formula");
             paper.verdicts.push(Verdict::range(claim, measured / serf, 0.0, 1.0));
             points.push((f64::from(n), measured));

@@ -1,10 +1,8 @@
 //! Das, Gupta, Motivala 2002, sections 3.1 and 4.3: SWIM's time to detect a crash, and its message load.
 
-use super::mean::Mean;
-use super::{Paper, Seeds, Verdict};
+use super::{Mean, Paper, Runner, Verdict};
 use crate::members::{published, solo};
 use bruit_proto::Rng;
-use bruit_sim::runner::each;
 use bruit_swim::{Config, Event, Message, Profile};
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -134,8 +132,10 @@ pub fn suspected_after(config: &Config, seed: u64) -> f64 {
     }
 }
 
-/// Records groups without failures, then times `runs` crashes for each probe order. Calls `done` after each crash.
-pub fn paper(runs: u64, threads: usize, seeds: Seeds, done: &mut dyn FnMut()) -> Paper {
+/// Records groups without failures, then times `runs` crashes for each probe order.
+pub fn paper(runs: u64, runner: &Runner<'_>) -> Paper {
+    runner.plan(2 * runs);
+    let seeds = runner.seeds;
     let source = "Das, Gupta, Motivala 2002, SWIM: a crash is detected after e/(e-1) periods, at constant load per member";
     let mut paper = Paper { source, ..Paper::default() };
     let mut row = |claim: String, measured, low, high| paper.verdicts.push(Verdict::range(claim, measured, low, high));
@@ -147,30 +147,15 @@ pub fn paper(runs: u64, threads: usize, seeds: Seeds, done: &mut dyn FnMut()) ->
         let log = record_pings(MEMBERS, config.clone(), seeds.get(1));
         let waits = log.waits();
         if name == "independent orders" {
-            row(
-                format!("{name}: whole periods from crash to first ping, e/(e-1)"),
-                waits.whole.mean(),
-                expected_periods - 0.02,
-                expected_periods + 0.02,
-            );
+            let claim = format!("{name}: whole periods from crash to first ping, e/(e-1)");
+            row(claim, waits.whole.mean(), expected_periods - 0.02, expected_periods + 0.02);
         } else {
             row(format!("{name}: maximum time from crash to first ping, in periods"), waits.longest, 0.0, 2.0);
         }
         let claim = format!("{name}: mean time from crash to first ping, in periods");
         row(claim, waits.time.mean(), expected - 0.02, expected + 0.02);
         row(format!("{name}: messages per member per period, {MEMBERS} members"), log.load, 1.95, 2.05);
-        let mut first = Mean::default();
-        for (_, wait) in each(
-            0..runs,
-            threads,
-            |i| suspected_after(&config, seeds.get(i)),
-            |_, _| {
-                done();
-                true
-            },
-        ) {
-            first.add(wait);
-        }
+        let first = Mean::of(&runner.seeded(runs, |seed| suspected_after(&config, seed)), |wait| *wait);
         // An unanswered probe fails at the end of its period.
         let slack = 4.0 * first.error();
         let claim = format!("{name}: periods from crash to first suspicion, {CRASH_GROUP} members");

@@ -1,10 +1,8 @@
 //! Das, Gupta, Motivala 2002, section 3.1: how often packet loss makes SWIM's probe of a healthy member fail.
 
-use super::mean::Mean;
-use super::{Paper, Seeds, Verdict};
+use super::{Mean, Paper, Runner, Verdict};
 use crate::members::{published, solo};
 use bruit_proto::PeerId;
-use bruit_sim::runner::each;
 use bruit_swim::{Config, Swim};
 use std::time::Duration;
 
@@ -28,11 +26,6 @@ pub fn failure_probability(q: f64, k: u32) -> f64 {
 fn runs_of(q: f64, k: u32, tolerance: f64) -> u64 {
     let probes = 9.0 / (tolerance * tolerance * failure_probability(q, k));
     (probes / f64::from(MEMBERS) / PERIODS as f64) as u64 + 1
-}
-
-/// Returns the number of runs that [`paper`] performs.
-pub fn runs(tolerance: f64) -> u64 {
-    PAIRS.iter().map(|(q, k)| runs_of(*q, *k, tolerance)).sum()
 }
 
 /// Returns a configuration that isolates probing: a probe's result is gossiped only once, and no suspicion expires during a run.
@@ -61,25 +54,16 @@ fn run(q: f64, k: u32, seed: u64) -> (u64, u64) {
     (failed, convicted)
 }
 
-/// Reproduces the table, with enough runs for a relative error within `tolerance`. Calls `done` after each run.
-pub fn paper(tolerance: f64, threads: usize, seeds: Seeds, done: &mut dyn FnMut()) -> Paper {
+/// Reproduces the table, with enough runs for a relative error within `tolerance`.
+pub fn paper(tolerance: f64, runner: &Runner<'_>) -> Paper {
+    runner.plan(PAIRS.iter().map(|(q, k)| runs_of(*q, *k, tolerance)).sum());
     let source = "Das, Gupta, Motivala 2002, SWIM: false positives of a probe, 1,000 members";
     let mut paper = Paper { source, ..Paper::default() };
     let per_run = f64::from(MEMBERS) * PERIODS as f64;
     for (q, k) in PAIRS {
-        let (mut failed, mut convicted) = (Mean::default(), Mean::default());
-        for (_, measured) in each(
-            0..runs_of(q, k, tolerance),
-            threads,
-            |i| run(q, k, seeds.get(i)),
-            |_, _| {
-                done();
-                true
-            },
-        ) {
-            failed.add(measured.0 as f64 / per_run);
-            convicted.add(measured.1 as f64 / per_run);
-        }
+        let counts = runner.seeded(runs_of(q, k, tolerance), |seed| run(q, k, seed));
+        let failed = Mean::of(&counts, |(failed, _)| *failed as f64 / per_run);
+        let convicted = Mean::of(&counts, |(_, convicted)| *convicted as f64 / per_run);
         let (b, others) = (failure_probability(q, k), f64::from(MEMBERS - 1));
         let by_any = 1.0 - libm::pow(1.0 - b / others, others);
         let e = libm::exp(1.0);

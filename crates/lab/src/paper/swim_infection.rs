@@ -1,13 +1,11 @@
 //! Das, Gupta, Motivala 2002, section 4.1 and figure 3b: dissemination of an update that is only piggybacked on pings and acks.
 
-use super::mean::Mean;
-use super::{Paper, Seeds, Verdict};
-use crate::epidemic::simulate_until_all_informed;
-use crate::members::{published, solo};
-use bruit_proto::{Protocol, Tags};
-use bruit_rumor::{self as rumor, Exchange, Stop};
-use bruit_sim::runner::each;
-use bruit_swim::{Config, Swim};
+use super::rounds::rounds_to_inform_all;
+use super::{Mean, Paper, Runner, Verdict};
+use crate::members::{change_tags, published, solo};
+use bruit_proto::Protocol;
+use bruit_rumor::Exchange;
+use bruit_swim::Config;
 use std::time::Duration;
 
 /// The number of runs per scenario. At a standard deviation of 0.7, four standard errors are then 0.2.
@@ -35,12 +33,7 @@ pub fn track_update(n: u32, retransmit: u32, synchronised: bool, seed: u64) -> M
         solo.run(2 * PERIOD);
     }
     solo.run(PERIOD / 2);
-    let origin = (seed % u64::from(n)) as u32;
-    let tags: Tags = [("v", "2")].into_iter().collect();
-    solo.command(origin, |swim, cx| swim.set_tags(cx, tags)).expect("tags are within the size limit");
-    let id = solo.protocol(origin).me().id();
-    let incarnation = solo.protocol(origin).me().incarnation;
-    let has_update = |swim: &Swim| swim.member(id).is_some_and(|member| member.incarnation == incarnation);
+    let has_update = change_tags(&mut solo, (seed % u64::from(n)) as u32);
     let (mut half, mut last, mut informed, mut step) = (None, 0, 1, 0);
     // With synchronised periods nothing happens between period boundaries, so one step per period is enough.
     let (span, steps) = if synchronised { (PERIOD, 1) } else { (PERIOD / 20, 20) };
@@ -78,50 +71,23 @@ const SCENARIOS: [Scenario; 4] = [
 /// For each group size, the periods to inform all members if an update received in one period is forwarded only from the next.
 const STRICT_ROUNDS: [(u32, f64); 2] = [(128, 6.9), (1000, 9.2)];
 
-/// Returns the number of runs that [`paper`] performs.
-pub fn runs(runs: u64) -> u64 {
-    (SCENARIOS.len() + STRICT_ROUNDS.len()) as u64 * runs
-}
-
-/// Performs `runs` runs of each scenario. Calls `done` after each.
-pub fn paper(runs: u64, threads: usize, seeds: Seeds, done: &mut dyn FnMut()) -> Paper {
+/// Performs `runs` runs of each scenario.
+pub fn paper(runs: u64, runner: &Runner<'_>) -> Paper {
+    runner.plan((SCENARIOS.len() + STRICT_ROUNDS.len()) as u64 * runs);
     let source = "Das, Gupta, Motivala 2002, SWIM: updates piggybacked on pings and acks";
     let mut paper = Paper { source, ..Paper::default() };
     for (n, published) in STRICT_ROUNDS {
         // A ping and its ack carry updates in both directions, which equals push-pull without loss of interest.
-        let stop = Stop::Counter { feedback: true, k: 1000 };
-        let config = rumor::Config { exchange: Exchange::PushPull, stop, ..rumor::Config::default() };
-        let mut last = Mean::default();
-        for (_, metrics) in each(
-            0..runs,
-            threads,
-            |i| simulate_until_all_informed(&config, n, seeds.get(i)),
-            |_, _| {
-                done();
-                true
-            },
-        ) {
-            last.add(metrics.expect("valid config").last);
-        }
+        let last = rounds_to_inform_all(Exchange::PushPull, n, runs, runner);
         let claim = format!("push-pull in strict rounds, {n} nodes: rounds to inform all");
         let slack = 0.2 + 4.0 * last.error();
-        paper.verdicts.push(Verdict::range(claim, last.mean(), published - slack, published + slack));
+        paper.verdicts.push(Verdict::around(claim, last.mean(), published, slack));
     }
     for Scenario { name, n, retransmit, synchronised } in SCENARIOS {
-        let [mut half, mut last, mut missed] = [Mean::default(); 3];
-        for (_, metrics) in each(
-            0..runs,
-            threads,
-            |i| track_update(n, retransmit, synchronised, seeds.get(i)),
-            |_, _| {
-                done();
-                true
-            },
-        ) {
-            half.add(metrics.half);
-            last.add(metrics.last);
-            missed.add(metrics.missed);
-        }
+        let samples = runner.seeded(runs, |seed| track_update(n, retransmit, synchronised, seed));
+        let half = Mean::of(&samples, |metrics| metrics.half);
+        let last = Mean::of(&samples, |metrics| metrics.last);
+        let missed = Mean::of(&samples, |metrics| metrics.missed);
         let mut row = |claim: &str, measured, low, high| {
             paper.verdicts.push(Verdict::range(format!("{name}: {claim}"), measured, low, high));
         };

@@ -41,6 +41,16 @@ impl Verdict {
         Verdict { claim: claim.into(), seen: Measurement::Number(seen), bound: Bound::Range([low, high]), ok }
     }
 
+    /// Checks that the count `seen` equals `expected`.
+    pub fn exactly(claim: impl Into<String>, seen: u64, expected: u64) -> Verdict {
+        Verdict::around(claim, seen as f64, expected as f64, 0.0)
+    }
+
+    /// Checks that `seen` differs from `expected` by at most `slack`.
+    pub fn around(claim: impl Into<String>, seen: f64, expected: f64, slack: f64) -> Verdict {
+        Verdict::range(claim, seen, expected - slack, expected + slack)
+    }
+
     /// Checks that `seen` is within a relative `tolerance` of `published`. A tolerance of 0.3 is 30 percent.
     pub fn near(claim: impl Into<String>, seen: f64, published: f64, tolerance: f64) -> Verdict {
         Verdict::range(claim, seen, published * (1.0 - tolerance), published * (1.0 + tolerance))
@@ -51,7 +61,7 @@ impl Verdict {
     pub fn share(claim: impl Into<String>, seen: u32, n: u32, p: f64) -> Verdict {
         let n = f64::from(n);
         let error = 4.0 * (p * (1.0 - p) / n).sqrt();
-        Verdict::range(claim, f64::from(seen) / n, p - error, p + error)
+        Verdict::around(claim, f64::from(seen) / n, p, error)
     }
 
     /// Converts the verdict to a row of a picture. A text result has no position on the scale.

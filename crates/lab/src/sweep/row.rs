@@ -102,9 +102,7 @@ impl Row {
     /// Returns an error if a field cannot be parsed.
     pub fn cell(&self) -> Result<Cell, String> {
         let setup: Setup = self.setup.parse()?;
-        let (seed, horizon) = (self.seed, self.horizon.max(self.cycles));
-        let world = Experiment { nodes: 0, seed, loss_ppm: 0, crash: None, churn_ppm: 0, cut: None, latency: None, horizon };
-        let mut experiment = world;
+        let mut experiment = Experiment { horizon: self.horizon.max(self.cycles), ..Experiment::new(0, self.seed) };
         let (nodes, loss, churn) = (self.nodes.to_string(), self.loss.to_string(), self.churn.to_string());
         let given = [
             ("nodes", Some(&nodes)),

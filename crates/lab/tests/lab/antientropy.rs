@@ -60,25 +60,21 @@ mod backed {
 
 mod growth {
     use bruit_antientropy::Compare;
-    use bruit_lab::antientropy::growth::*;
+    use bruit_lab::antientropy::spread::idle_bytes;
 
     /// A version takes 17 bytes and a checksum message takes 10.
     #[test]
     fn full_exchange_grows_with_the_data_and_checksums_do_not() {
-        let sizes = [100, 1_000, 4_000];
-        let full = idle(Compare::Full, 8, &sizes, 1).expect("valid config");
-        for Point { items, bytes } in &full {
-            assert!((1.0..1.2).contains(&(bytes / (17.0 * (*items + 1) as f64))), "{full:?}");
+        for items in [100, 1_000, 4_000] {
+            let full = idle_bytes(Compare::Full, 8, items, 1);
+            assert!((1.0..1.2).contains(&(full / (17.0 * (items + 1) as f64))), "{items} items: {full}");
+            assert_eq!(idle_bytes(Compare::Merkle, 8, items, 1), 10.0, "{items} items");
         }
-        let merkle = idle(Compare::Merkle, 8, &sizes, 1).expect("valid config");
-        assert!(merkle.iter().all(|point| point.bytes == 10.0), "{merkle:?}");
     }
 }
 
 mod pair {
-    use bruit_antientropy::Compare;
-    use bruit_antientropy::Config;
-
+    use bruit_antientropy::{Compare, Config};
     use bruit_lab::antientropy::pair::*;
 
     #[test]
@@ -111,11 +107,8 @@ mod pair {
 }
 
 mod spread {
-    use bruit_antientropy::Config;
-    use bruit_antientropy::{Compare, Exchange};
-
+    use bruit_antientropy::{Compare, Config, Exchange};
     use bruit_lab::antientropy::spread::*;
-
     use bruit_proto::Duration;
 
     const SETUP: Setup = Setup { nodes: 64, items: 20, loss_ppm: 0, after: 5, seed: 3 };
@@ -144,11 +137,8 @@ mod spread {
 }
 
 mod stale {
-    use bruit_antientropy::Compare;
-    use bruit_antientropy::Config;
-
+    use bruit_antientropy::{Compare, Config};
     use bruit_lab::antientropy::stale::*;
-
     use bruit_rumor::{self as rumor};
 
     const SETUP: Setup = Setup { nodes: 100, items: 200, gone_ppm: 200_000, churn_ppm: 10_000, cycles: 60, seed: 5 };

@@ -1,7 +1,7 @@
 //! Encrypted clusters: replayed packets have no effect, nonces never repeat, and encryption can be enabled node by node.
 
 use bruit_events::Filter;
-use bruit_lab::cluster::{cluster, encryption_config, full, join, name};
+use bruit_lab::cluster::{self, cluster, encryption_config, full_with, join, name};
 use bruit_lab::{Links, ProcessStart, World};
 use bruit_node::Mode;
 use bruit_proto::{Change, Peers};
@@ -27,13 +27,10 @@ fn start_capture(world: &mut World<Full>) -> Capture {
 
 /// Starts hosts `0..n` and waits for membership to converge.
 fn form(world: &mut World<Full>, n: u32) {
-    (0..n).for_each(|i| world.start(i));
-    (1..n).for_each(|i| join(world, i, &[0]));
-    let formed = world.run_until(seconds(20), |w| (0..n).all(|i| w.protocol(i).swim().len() == n - 1));
-    assert!(formed.is_some(), "the cluster did not form");
+    cluster::form(world, n, seconds(20)).expect("the cluster forms");
 }
 
-fn send_event(world: &mut World<Full>, i: u32) {
+pub(super) fn send_event(world: &mut World<Full>, i: u32) {
     world.command(i, |full, cx| full.event(cx, "deploy", b"v2", Filter::all())).expect("the event is within the size limit");
 }
 
@@ -90,8 +87,8 @@ fn replay(world: &mut World<Full>, recorded: &[(u32, u32, Vec<u8>)], to: u32) {
 #[test]
 fn duplicate_node_gets_name_taken_and_nonces_stay_unique() {
     let config = CoreConfig::default();
-    let make = move |birth: ProcessStart<'_>| {
-        full(&birth, &config, &name(birth.node.min(3)), Some(encryption_config(birth.seed, Mode::Require)))
+    let make = move |start: ProcessStart<'_>| {
+        full_with(&start, &config, &name(start.node.min(3)), Some(encryption_config(start.seed, Mode::Require)), |full| full)
     };
     let mut world = World::new(5, 2, Links::default(), make);
     let capture = start_capture(&mut world);

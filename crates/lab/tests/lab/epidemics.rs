@@ -1,8 +1,8 @@
 //! Published results on rumor mongering, reproduced with few runs and correspondingly wider bounds.
 
+use crate::runner;
 use bruit_lab::cycles::Complete;
 use bruit_lab::epidemic::{Epidemic, Metrics, simulate};
-use bruit_lab::paper::Seeds;
 use bruit_lab::paper::demers::{self, Rules, Table};
 use bruit_lab::paper::{beat_demers, rounds};
 use bruit_rumor::{Config, Exchange, Stop};
@@ -10,26 +10,26 @@ use bruit_rumor::{Config, Exchange, Stop};
 #[test]
 fn demers_tables_are_reproduced() {
     for table in [Table::One, Table::Two, Table::Three] {
-        let paper = demers::paper(table, Rules::default(), 0.02, 2, Seeds::default(), &mut || ());
+        let paper = demers::paper(table, Rules::default(), 0.02, &runner(2));
         assert!(paper.holds(), "{paper:#?}");
     }
 }
 
 #[test]
 fn table_1_is_not_reproduced_without_counter_reset() {
-    let paper = demers::paper(Table::One, Rules { reset: Some(false), ..Rules::default() }, 0.1, 2, Seeds::default(), &mut || ());
+    let paper = demers::paper(Table::One, Rules { reset: Some(false), ..Rules::default() }, 0.1, &runner(2));
     assert!(!paper.holds(), "{paper:#?}");
 }
 
 #[test]
 fn rounds_match_the_formulas() {
-    let paper = rounds::paper(&[8, 12], 20, 2, Seeds::default(), &mut || ());
+    let paper = rounds::paper(&[8, 12], 20, &runner(2));
     assert!(paper.holds(), "{paper:#?}");
 }
 
 #[test]
 fn minimized_rumors_improve_on_demers_tables() {
-    let paper = beat_demers::paper(40, 2, Seeds::default(), &mut || ());
+    let paper = beat_demers::paper(40, &runner(2));
     assert!(paper.holds(), "{paper:#?}");
 }
 

@@ -6,13 +6,16 @@ use bruit_lab::experiment::*;
 use bruit_rumor::{Config, Exchange, Stop};
 use std::collections::BTreeMap;
 
-pub(super) const FAULT_FREE: Experiment =
-    Experiment { nodes: 300, seed: 7, loss_ppm: 0, crash: None, churn_ppm: 0, cut: None, latency: None, horizon: 1000 };
+pub(super) const FAULT_FREE: Experiment = Experiment::new(300, 7);
 
 fn rounds(setup: &str, experiment: &Experiment) -> (Vec<Round>, Outcome) {
     let mut rounds = Vec::new();
     let outcome = run(&setup.parse().expect("well formed"), experiment, |round| rounds.push(*round));
     (rounds, outcome.expect("valid setup"))
+}
+
+fn outcome(setup: &str, experiment: &Experiment) -> Outcome {
+    rounds(setup, experiment).1
 }
 
 #[test]
@@ -335,14 +338,7 @@ fn full_stack_rejects_large_clusters_and_root_crashes() {
 }
 
 mod aggregation {
-    use super::FAULT_FREE;
-
-    use bruit_lab::experiment::Experiment;
-    use bruit_lab::experiment::{Outcome, run};
-
-    fn outcome(setup: &str, experiment: &Experiment) -> Outcome {
-        run(&setup.parse().expect("well formed"), experiment, |_| {}).expect("valid setup")
-    }
+    use super::*;
 
     #[test]
     fn all_nodes_get_the_exact_average_after_one_round() {
@@ -362,18 +358,9 @@ mod aggregation {
 }
 
 mod averaging {
-    use super::FAULT_FREE;
-
-    use bruit_lab::experiment::Experiment;
-    use bruit_lab::experiment::{Latency, Outcome, Partition, Round, run};
+    use super::*;
 
     const ALL: [&str; 3] = ["push-sum", "push-pull-averaging", "flow-updating"];
-
-    fn rounds(setup: &str, experiment: &Experiment) -> (Vec<Round>, Outcome) {
-        let mut rounds = Vec::new();
-        let outcome = run(&setup.parse().expect("well formed"), experiment, |round| rounds.push(*round));
-        (rounds, outcome.expect("valid setup"))
-    }
 
     /// With 300 values from 0 to 100, the initial error is 58%, and it shrinks by a constant factor per cycle.
     #[test]
@@ -430,14 +417,7 @@ mod averaging {
 }
 
 mod flooding {
-    use super::FAULT_FREE;
-
-    use bruit_lab::experiment::Experiment;
-    use bruit_lab::experiment::{Outcome, run};
-
-    fn outcome(setup: &str, experiment: &Experiment) -> Outcome {
-        run(&setup.parse().expect("well formed"), experiment, |_| {}).expect("valid setup")
-    }
+    use super::*;
 
     /// With fan-out f, the residue r satisfies r = exp(-f (1 - r)), because each copy goes to a random node (Kermarrec,
     /// Massoulié, Ganesh 2003, "Probabilistic reliable dissemination in large-scale systems").
@@ -454,10 +434,8 @@ mod flooding {
 
 mod catalog {
     use bruit_lab::experiment::*;
-    use bruit_lab::experiment::{Experiment, Runnable, Setup};
 
-    const EXPERIMENT: Experiment =
-        Experiment { nodes: 20, seed: 1, loss_ppm: 0, crash: None, churn_ppm: 0, cut: None, latency: None, horizon: 100 };
+    const EXPERIMENT: Experiment = Experiment { horizon: 100, ..Experiment::new(20, 1) };
 
     /// Returns an example value for a setting, together with the settings that it requires.
     fn example(key: &str, name: &str) -> &'static str {

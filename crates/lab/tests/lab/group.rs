@@ -1,10 +1,9 @@
 //! Events over IP multicast: one datagram per link, with gossip as the fallback for nodes that miss it or are on another link.
 
-use bruit_events::Filter;
-use bruit_lab::cluster::{cluster, id, join};
+use crate::encryption::send_event;
+use bruit_lab::cluster::{cluster, form, id};
 use bruit_lab::{Links, World};
 use bruit_node::Mode;
-use bruit_proto::Peers;
 use bruit_stacks::events::Delivered;
 use bruit_stacks::{CoreConfig, Event, Full, FullEvent};
 use std::time::Duration;
@@ -13,17 +12,10 @@ use std::time::Duration;
 fn formed(n: u32, segments: u32, seed: u64, mode: Option<Mode>) -> World<Full> {
     let mut world = cluster(n, seed, Links::default(), CoreConfig::default(), mode);
     world.set_segments(segments);
-    (0..n).for_each(|i| world.start(i));
-    (1..n).for_each(|i| join(&mut world, i, &[0]));
-    let formed = world.run_until(Duration::from_secs(30), |w| (0..n).all(|i| w.protocol(i).swim().len() == n - 1));
-    assert!(formed.is_some(), "cluster did not form");
+    form(&mut world, n, Duration::from_secs(30)).expect("the cluster forms");
     world.run(Duration::from_secs(5));
     world.take_events();
     world
-}
-
-fn send_event(world: &mut World<Full>, i: u32) {
-    world.command(i, |full, cx| full.event(cx, "deploy", b"v2", Filter::all())).expect("event is within the size limit");
 }
 
 /// Runs for `after` and returns the event deliveries, each with the node at which it occurred.

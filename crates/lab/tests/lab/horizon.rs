@@ -5,8 +5,7 @@ use bruit_lab::experiment::{Experiment, Horizon, Outcome, Runnable, Setup, run};
 /// Runs `setup` with an adaptive horizon, and checks that a fixed one reproduces the run.
 fn adaptive(setup: &str, options: &[(&str, &str)]) -> Outcome {
     let setup: Setup = setup.parse().expect("a valid setup");
-    let mut experiment =
-        Experiment { nodes: 20, seed: 1, loss_ppm: 0, crash: None, churn_ppm: 0, cut: None, latency: None, horizon: 1000 };
+    let mut experiment = Experiment::new(20, 1);
     for (key, value) in options {
         assert_eq!(experiment.set(key, value), Ok(true));
     }

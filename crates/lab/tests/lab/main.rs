@@ -31,3 +31,15 @@ mod swarm;
 mod sweep;
 mod timed;
 mod topology;
+
+use bruit_lab::paper::{Paper, Runner, Seeds};
+
+/// Returns a runner with the seeds of the documented results.
+fn runner(threads: usize) -> Runner<'static> {
+    Runner::new(threads, Seeds::default())
+}
+
+#[track_caller]
+fn assert_holds(paper: &Paper) {
+    assert!(paper.holds(), "{paper:#?}");
+}

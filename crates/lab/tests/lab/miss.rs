@@ -1,13 +1,13 @@
 //! The probability that a rumor misses a node.
 
+use crate::runner;
 use bruit_lab::miss::*;
-use bruit_lab::paper::Seeds;
 
 #[test]
 fn computed_counter_meets_the_target_miss_probability() {
     for (nodes, loss_ppm, miss) in [(300, 0, 0.01), (300, 200_000, 0.02), (20, 300_000, 0.01)] {
         let runs = 400_000 / u64::from(nodes);
-        let proof = prove(nodes, loss_ppm, miss, runs, 2, Seeds::default(), &mut || ()).expect("a counter meets the target");
+        let proof = prove(nodes, loss_ppm, miss, runs, &runner(2)).expect("a counter meets the target");
         assert!(proof.holds() && proof.missed > 0, "{proof:?}");
     }
 }
@@ -15,7 +15,7 @@ fn computed_counter_meets_the_target_miss_probability() {
 /// A target of half the measured miss rate must be rejected.
 #[test]
 fn unmet_target_is_not_confirmed() {
-    let proof = prove(300, 0, 0.01, 500, 2, Seeds::default(), &mut || ()).expect("a counter meets the target");
+    let proof = prove(300, 0, 0.01, 500, &runner(2)).expect("a counter meets the target");
     let stricter = Proof { miss: proof.seen / 2.0, ..proof };
     assert!(!stricter.holds(), "{stricter:?}");
 }

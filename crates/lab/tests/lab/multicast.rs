@@ -1,13 +1,13 @@
 //! The multicast studies at small sizes.
 
+use crate::runner;
 use bruit_lab::multicast::{MailScenario, TreeSetup, gossip, mail, requests, tree};
-use bruit_lab::paper::Seeds;
 use bruit_lab::paper::multicast::{Runs, paper};
 use bruit_multicast::Repair;
 
 #[test]
 fn multicast_comparison_holds() {
-    let paper = paper(&Runs::quick(), 2, Seeds::default(), &mut || ());
+    let paper = paper(&Runs::quick(), &runner(2));
     let missed: Vec<_> = paper.verdicts.iter().filter(|verdict| !verdict.ok).collect();
     assert!(paper.holds(), "{missed:#?}");
 }

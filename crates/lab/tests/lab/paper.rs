@@ -1,14 +1,13 @@
 //! Published results, reproduced at small sizes.
 
 mod averaging {
-    use bruit_lab::paper::Seeds;
+    use crate::{assert_holds, runner};
     use bruit_lab::paper::averaging::*;
     use bruit_proto::Rng;
 
     #[test]
     fn variance_factors_match_and_only_flow_updating_tolerates_loss() {
-        let paper = paper(Size::QUICK, Seeds::default(), &mut || ());
-        assert!(paper.holds(), "{paper:#?}");
+        assert_holds(&paper(Size::QUICK, &runner(1)));
     }
 
     #[test]
@@ -23,14 +22,13 @@ mod averaging {
 }
 
 mod beat_lifeguard {
-    use bruit_lab::paper::Seeds;
+    use crate::{assert_holds, runner};
     use bruit_lab::paper::beat_lifeguard::*;
     use bruit_lab::paper::lifeguard::Size;
 
     #[test]
     fn detects_faster_than_lifeguard_with_no_more_false_positives() {
-        let paper = paper(&Size::QUICK, 2, Seeds::default(), &mut || ());
-        assert!(paper.holds(), "{paper:#?}");
+        assert_holds(&paper(&Size::QUICK, &runner(2)));
     }
 }
 
@@ -68,28 +66,27 @@ mod cassandra_wiki {
 }
 
 mod demers_antientropy {
+    use crate::{assert_holds, runner};
     use bruit_antientropy::Exchange;
-    use bruit_lab::paper::Seeds;
     use bruit_lab::paper::demers_antientropy::*;
 
     #[test]
     fn residue_follows_the_recurrences() {
-        let paper = paper(6, 2, Seeds::default(), &mut || ());
-        assert!(paper.holds(), "{paper:#?}");
+        let paper = paper(6, &runner(2));
+        assert_holds(&paper);
         // The paper's point: when few sites lack the item, pull is far better than push.
         assert!(expected_residue(Exchange::Pull, 0.03) < expected_residue(Exchange::Push, 0.03) / 10.0);
     }
 }
 
 mod demers_spatial {
-    use bruit_lab::paper::Seeds;
+    use crate::{assert_holds, runner};
     use bruit_lab::paper::demers_spatial::*;
     use bruit_sim::cycles::{Complete, Subnets};
 
     #[test]
     fn link_traffic_grows_as_published_and_router_load_is_constant() {
-        let paper = paper(1 << 12, 2, Seeds::default(), &mut || ());
-        assert!(paper.holds(), "{paper:#?}");
+        assert_holds(&paper(1 << 12, &runner(2)));
     }
 
     #[test]
@@ -103,14 +100,13 @@ mod demers_spatial {
 }
 
 mod gupta_2001 {
-    use bruit_lab::paper::Seeds;
+    use crate::{assert_holds, runner};
     use bruit_lab::paper::gupta_2001::*;
     use bruit_lab::paper::swim_false_positives::failure_probability;
 
     #[test]
     fn load_is_a_constant_multiple_of_the_lower_bound() {
-        let paper = paper(&SIZES[..2], 60_000, 2, Seeds::default(), &mut || ());
-        assert!(paper.holds(), "{paper:#?}");
+        assert_holds(&paper(&SIZES[..2], 60_000, &runner(2)));
     }
 
     #[test]
@@ -138,19 +134,18 @@ mod hyparview {
 }
 
 mod lifeguard {
-    use bruit_lab::paper::Seeds;
+    use crate::{assert_holds, runner};
     use bruit_lab::paper::lifeguard::*;
 
     #[test]
     fn false_positives_of_each_variant_match_the_paper() {
-        let one = paper(&Size::QUICK, 2, Seeds::default(), &mut || ());
-        assert!(one.holds(), "{one:#?}");
+        assert_holds(&paper(&Size::QUICK, &runner(2)));
     }
 
     #[test]
     fn result_is_independent_of_thread_count() {
         let size = Size { members: &[2, 3], blocks: &[12_288], opens: &[1], ..Size::QUICK };
-        let run = |threads| sweep(&[lifeguard()], &size, threads, Seeds::default(), &mut || ());
+        let run = |threads| sweep(&[lifeguard()], &size, &runner(threads));
         assert_eq!(run(1), run(2));
     }
 }
@@ -168,13 +163,13 @@ mod mean {
 }
 
 mod mp1 {
-    use bruit_lab::paper::Seeds;
+    use crate::{assert_holds, runner};
     use bruit_lab::paper::mp1::*;
 
     #[test]
     fn only_the_five_failed_nodes_are_removed() {
-        let paper = paper(4, 2, Seeds::default(), &mut || ());
-        assert!(paper.holds(), "{paper:#?}");
+        let paper = paper(4, &runner(2));
+        assert_holds(&paper);
         let picture = &paper.drawing;
         assert!(picture.len() == 7 && picture[1..6].iter().all(|line| line.contains('?') && line.ends_with('5')), "{picture:#?}");
     }
@@ -226,30 +221,29 @@ mod plumtree {
 }
 
 mod pushes_uiuc {
-    use bruit_lab::paper::Seeds;
+    use crate::{assert_holds, runner};
     use bruit_lab::paper::pushes_uiuc::*;
 
     #[test]
     fn push_matches_the_formula_and_loss_halves_the_fanout() {
-        let paper = paper(25, 2, Seeds::default(), &mut || ());
-        assert!(paper.holds(), "{paper:#?}");
+        assert_holds(&paper(25, &runner(2)));
     }
 
     #[test]
     fn loss_increases_rounds() {
-        let last = |loss| Measured::of(20, 2, Seeds::default(), 2, loss, &mut || ()).last.mean();
+        let last = |loss| Measured::of(20, 2, loss, &runner(2)).last.mean();
         assert!(last(LOSS_PPM) > last(0) + 3.0);
     }
 }
 
 mod reconcile {
-    use bruit_lab::paper::Seeds;
+    use crate::{assert_holds, runner};
     use bruit_lab::paper::reconcile::*;
 
     #[test]
     fn each_method_has_its_expected_cost() {
-        let paper = paper(Size::QUICK, 2, Seeds::default(), &mut || ());
-        assert!(paper.holds(), "{paper:#?}");
+        let paper = paper(Size::QUICK, &runner(2));
+        assert_holds(&paper);
         assert_eq!(paper.verdicts.len(), 2 * 3 * 6 + 3 + 2 * 3);
     }
 
@@ -265,15 +259,14 @@ mod reconcile {
 }
 
 mod ring {
-    use bruit_lab::paper::Seeds;
+    use crate::{assert_holds, runner};
     use bruit_lab::paper::ring::*;
 
     use std::time::Duration;
 
     #[test]
     fn each_scheme_meets_its_balance_and_movement_bounds() {
-        let paper = paper(Size::QUICK, 2, Seeds::default(), &|| Duration::ZERO, &mut || ());
-        assert!(paper.holds(), "{paper:#?}");
+        assert_holds(&paper(Size::QUICK, &|| Duration::ZERO, &runner(2)));
     }
 }
 
@@ -306,14 +299,14 @@ mod scuttlebutt {
 }
 
 mod serf_convergence {
-    use bruit_lab::paper::Seeds;
+    use crate::{assert_holds, runner};
     use bruit_lab::paper::serf_convergence::*;
 
     #[test]
     fn serfs_formula_is_pessimistic() {
-        let one = paper(&SIZES[..3], 5, 1, Seeds::default(), &mut || ());
-        assert!(one.holds(), "{one:#?}");
-        assert_eq!(one, paper(&SIZES[..3], 5, 2, Seeds::default(), &mut || ()));
+        let one = paper(&SIZES[..3], 5, &runner(1));
+        assert_holds(&one);
+        assert_eq!(one, paper(&SIZES[..3], 5, &runner(2)));
     }
 
     /// The reference values are those shown on the page and those of an independent simulation.
@@ -354,13 +347,12 @@ mod swim_detection {
 }
 
 mod swim_false_positives {
-    use bruit_lab::paper::Seeds;
+    use crate::{assert_holds, runner};
     use bruit_lab::paper::swim_false_positives::*;
 
     #[test]
     fn false_positives_match_the_formula_not_the_published_table() {
-        let paper = paper(0.2, 2, Seeds::default(), &mut || ());
-        assert!(paper.holds(), "{paper:#?}");
+        assert_holds(&paper(0.2, &runner(2)));
     }
 
     #[test]
@@ -372,13 +364,12 @@ mod swim_false_positives {
 }
 
 mod swim_infection {
-    use bruit_lab::paper::Seeds;
+    use crate::{assert_holds, runner};
     use bruit_lab::paper::swim_infection::*;
 
     #[test]
     fn update_reaches_all_members_in_the_published_periods() {
-        let paper = paper(25, 2, Seeds::default(), &mut || ());
-        assert!(paper.holds(), "{paper:#?}");
+        assert_holds(&paper(25, &runner(2)));
     }
 
     #[test]

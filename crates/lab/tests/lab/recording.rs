@@ -4,8 +4,7 @@ use bruit_lab::experiment::detail::{Detail, MAX_DETAILED_NODES, Recording};
 use bruit_lab::experiment::timed::CycleTrace;
 use bruit_lab::experiment::{Experiment, Outcome, Runnable, Scenario};
 
-const SMALL: Experiment =
-    Experiment { nodes: 12, seed: 1, loss_ppm: 0, crash: None, churn_ppm: 0, cut: None, latency: None, horizon: 100 };
+const SMALL: Experiment = Experiment { horizon: 100, ..Experiment::new(12, 1) };
 const SCENARIOS: [&str; 4] = ["tree-repair:fan-out=2,repair=ack", "syn-ack", "swim-crash", "overlay-healing"];
 
 fn collect(run: impl FnOnce(&mut dyn FnMut(&CycleTrace) -> bool) -> Outcome) -> (Outcome, Vec<CycleTrace>) {

@@ -4,8 +4,7 @@ use bruit_lab::experiment::{Experiment, Setup};
 use bruit_lab::sweep::report::report;
 use bruit_lab::sweep::*;
 
-const BASE: Experiment =
-    Experiment { nodes: 60, seed: 5, loss_ppm: 0, crash: None, churn_ppm: 0, cut: None, latency: None, horizon: 1000 };
+const BASE: Experiment = Experiment::new(60, 5);
 
 fn sweep(setups: &[&str], axes: &[&str], runs: u64) -> Result<Sweep, String> {
     let setups: Vec<Setup> = setups.iter().map(|setup| setup.parse().expect("well formed")).collect();

@@ -1,9 +1,9 @@
 //! Timed simulation of experiments.
 
 use crate::experiment::FAULT_FREE;
+use bruit_lab::experiment::detail::Recording;
 use bruit_lab::experiment::timed::*;
-use bruit_lab::experiment::{Crash, Partition, Runnable};
-use bruit_lab::experiment::{Experiment, Outcome, Round};
+use bruit_lab::experiment::{Crash, Experiment, Outcome, Partition, Round, Runnable};
 
 /// The offset basis and the prime of FNV-1a.
 const FNV: (u64, u64) = (0xcbf2_9ce4_8422_2325, 0x100_0000_01b3);
@@ -14,7 +14,7 @@ fn traces(setup: &str, experiment: &Experiment, latency: &str) -> (Vec<CycleTrac
     let mut traces = Vec::new();
     let (setup, latency) = (setup.parse().expect("well formed"), latency.parse().expect("valid latency"));
     let subject = Runnable::new(&setup, experiment).expect("valid setup");
-    let outcome = subject.run_timed(&Experiment { latency: Some(latency), ..*experiment }, |trace| {
+    let (outcome, _) = subject.record(&Experiment { latency: Some(latency), ..*experiment }, Recording::default(), |trace| {
         traces.push(trace.clone());
         true
     });
@@ -117,7 +117,7 @@ fn packets_are_sampled_in_large_runs() {
 fn callback_can_stop_the_run() {
     let mut seen = 0;
     let subject = Runnable::new(&"rumor".parse().expect("well formed"), &FAULT_FREE).expect("valid settings");
-    let outcome = subject.run_timed(&FAULT_FREE, |_| {
+    let (outcome, _) = subject.record(&FAULT_FREE, Recording::default(), |_| {
         seen += 1;
         seen < 3
     });
