@@ -187,7 +187,7 @@ tests:
         exp_alerts:
           - exp_labels: { job: bruit, service: web, severity: critical }
             exp_annotations:
-              summary: "The service web has no healthy instance in bruit"
+              summary: "The service web has no passing instance in bruit"
               description: "`bruit service ls` on its nodes shows why their checks fail."
 
   - interval: 1m

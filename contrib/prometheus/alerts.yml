@@ -120,7 +120,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "The service {{ $labels.service }} has no healthy instance in {{ $labels.job }}"
+          summary: "The service {{ $labels.service }} has no passing instance in {{ $labels.job }}"
           description: "`bruit service ls` on its nodes shows why their checks fail."
 
       - alert: BruitDnsFailing

@@ -1,5 +1,6 @@
 //! Small files in the data directory, mostly JSON, which are replaced atomically.
 
+use bruit::text::Text;
 use rustix::fs::{Mode, OFlags, openat, renameat};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -17,7 +18,12 @@ pub(crate) const SAVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Reads a file, which blocks. A missing file has the default value.
 pub(crate) fn read<T: DeserializeOwned + Default>(path: &Path) -> io::Result<T> {
     match std::fs::read(path) {
-        Ok(bytes) => serde_json::from_slice(&bytes).map_err(|error| io::Error::new(ErrorKind::InvalidData, error)),
+        Ok(bytes) => match Text::read(&bytes) {
+            Text { text, invalid_offsets } if invalid_offsets.is_empty() => {
+                serde_json::from_str(&text).map_err(|error| io::Error::new(ErrorKind::InvalidData, error))
+            }
+            _ => Err(io::Error::new(ErrorKind::InvalidData, "it is not valid UTF-8 or UTF-16")),
+        },
         Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => Ok(T::default()),
         Err(error) => Err(error),
     }

@@ -142,7 +142,12 @@ pub(crate) fn log(entry: &Activity, uptime: Duration) {
         Kind::Mismatch => warn!(target: LOG, address, why, "cannot communicate with a node"),
         Kind::JoinFailed if why == Some("refused") && uptime < COLD_START => debug!(target: LOG, address, why, "join failed"),
         Kind::JoinFailed => {
-            let why = why.map(|why| if why == "late" { "timed out" } else { why });
+            let why = why.map(|why| match why {
+                "late" => "timed out",
+                "refused" => "the TCP connection was refused",
+                "reset" => "the connection broke, or there is no route",
+                _ => why,
+            });
             warn!(target: LOG, address, seed = entry.seed.as_deref(), why, "join failed")
         }
         _ => info!(target: LOG, member, "{kind}"),

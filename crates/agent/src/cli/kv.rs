@@ -76,7 +76,7 @@ pub(crate) enum KvCommand {
     },
     /// Show the sync state, size, replicas and unsaved changes.
     Status,
-    /// Export keys and values as JSON lines, for `bruit kv import`.
+    /// Print keys and values as JSON lines, for `bruit kv import`.
     Export {
         /// Export only keys with this prefix.
         #[arg(default_value = "", hide_default_value = true)]
@@ -97,7 +97,7 @@ pub(crate) enum KvCommand {
         #[command(flatten)]
         ack: AckOptions,
     },
-    /// Merge independently created databases.
+    /// Merge independently created databases, or accept an incomplete copy.
     ///
     /// Where both databases have a key, the last write wins. On an agent that is waiting for data, this accepts its copy as
     /// complete instead.

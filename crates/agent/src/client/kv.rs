@@ -53,7 +53,9 @@ pub(super) async fn run(command: &KvCommand, agent: Option<&str>, format: Output
         KvCommand::Ls { prefix } => list(agent, prefix, format).await?,
         KvCommand::Export { prefix } => {
             let mut pages = Pages::new(prefix, None);
+            let mut is_empty = true;
             while let Some(page) = pages.next(agent).await? {
+                is_empty &= page.is_empty();
                 for entry in &page {
                     let entry: Entry = decode(entry)?;
                     if !bruit::Full::is_reserved_in_kv(&entry.key) {
@@ -61,6 +63,9 @@ pub(super) async fn run(command: &KvCommand, agent: Option<&str>, format: Output
                         output::json(&Change::put(&entry.key, &entry.bytes(), left));
                     }
                 }
+            }
+            if is_empty && !prefix.is_empty() {
+                eprintln!("bruit: warning: no key has the prefix {prefix:?}; to save all keys, run `bruit kv export > FILE`");
             }
         }
         KvCommand::Import { file, lease_ttl, ack } => {

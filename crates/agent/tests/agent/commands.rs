@@ -262,7 +262,7 @@ fn papers_are_listed() {
     let remaining = ["lifeguard", "serf-convergence", "mp1", "beat-demers", "beat-lifeguard"];
     assert_eq!(papers, [&state[..], &epidemics, &overlays, &more, &remaining].concat());
     let output = text(&bruit(&["lab", "paper", "--list"]).stdout);
-    assert!(output.contains("scuttlebutt          Scuttlebutt under overload"), "{output}");
+    assert!(output.contains("scuttlebutt           Scuttlebutt under overload"), "{output}");
     assert_exit(&bruit(&["lab", "paper"]), 2);
 }
 

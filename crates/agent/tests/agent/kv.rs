@@ -127,6 +127,8 @@ fn import_round_trips_and_stops_at_invalid_line() {
     assert_exit(&done, 0);
     assert_eq!(text(&done.stdout), "imported 2500 changes\n");
     assert_eq!(text(&machine.bruit(&["kv", "export"]).stdout), lines);
+    let mistaken = machine.bruit(&["kv", "export", "backup.jsonl"]);
+    assert!(mistaken.status.success() && text(&mistaken.stderr).contains("no key has the prefix"), "{mistaken:?}");
     assert_eq!(machine.json(&["kv", "status"])["keys"], 2500);
     let bad = "{\"key\":\"x1\",\"value\":\"\"}\n\n{\"key\":\"x1\",\"value\":\"2\"}\nnonsense\n{\"key\":\"x3\",\"value\":\"\"}\n";
     let out = machine.bruit(&["kv", "import", &machine.write("bad", bad)]);

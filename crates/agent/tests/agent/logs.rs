@@ -1,11 +1,12 @@
 //! The levels and the wording of the agent's log.
 
 use crate::http::get;
-use crate::machine::{Machine, assert_exit};
+use crate::machine::{Agent, Machine, assert_exit};
 use crate::wait;
 use bruit::proto::PeerId;
 use bruit::stacks::state::Message;
 use bruit_wire::{Envelope, Packer};
+use std::fs::File;
 use std::net::UdpSocket;
 
 /// Returns the log of an agent that has rejected endpoint state from a non-member, as happens during every join and leave.
@@ -29,4 +30,16 @@ fn input_from_a_non_member_is_counted_and_logged_only_at_the_debug_level() {
     assert!(!log.contains("failed"), "{log}");
     let log = log_after_state_from_non_member("info,bruit::driver=debug");
     assert!(log.contains("reason=\"endpoint state from a node that is not a member\""), "{log}");
+}
+
+#[test]
+fn a_seed_with_a_wrong_port_is_logged_from_the_first_attempt() {
+    let machine = Machine::new();
+    let wrong = "127.0.0.1:1";
+    let log = machine.path("b.log");
+    let mut command = machine.command(&["agent", "--node", "b", "--bind", "127.0.0.1:0", "--join", wrong]);
+    let _b = Agent::of(command.stderr(File::create(&log).expect("a file")).spawn().expect("the agent runs"));
+    let is_logged = |line: &str| line.contains("no node is listening") && line.contains(wrong);
+    let log = wait::poll("the seed is logged", || machine.read("b.log"), |log| log.lines().any(is_logged));
+    assert!(log.lines().find(|line| is_logged(line)).is_some_and(|first| !first.contains("suppressed")), "{log}");
 }

@@ -26,7 +26,10 @@ pub(super) fn log(failure: &Failure, circumstances: &Circumstances<'_>) {
     let address = failure.address.map(field::display);
     let reason = describe_reason(failure.reason);
     let suppressed = Some(failure.suppressed).filter(|n| *n > 0);
-    if is_routine(failure.exchange, failure.reason, circumstances) {
+    if (failure.exchange, failure.reason) == ("join", REFUSED) {
+        // The seed may be starting too, or its port may be wrong.
+        info!(target: LOG_TARGET, address, suppressed, "no node is listening at the address of a seed");
+    } else if is_routine(failure.exchange, failure.reason, circumstances) {
         debug!(target: LOG_TARGET, peer, address, reason, suppressed, "{} failed", failure.exchange);
     } else {
         info!(target: LOG_TARGET, peer, address, reason, suppressed, "{} failed", failure.exchange);
@@ -40,8 +43,6 @@ fn is_routine(exchange: &str, reason: &str, circumstances: &Circumstances<'_>) -
         // Requests also go to seeds and former members that may be stopped or starting. The requester reports the outcome.
         ("request", _) if circumstances.peer_name.is_none() => true,
         ("request", NO_ANSWER | REFUSED | BROKEN) => true,
-        // The seeds may be starting too.
-        ("join", REFUSED) if circumstances.uptime < STARTUP => true,
         // A join supersedes a sync in progress, whose stream then times out.
         ("membership sync", NO_ANSWER) if circumstances.uptime < STARTUP => true,
         _ => circumstances.has_left,
@@ -63,7 +64,6 @@ mod tests {
             ("request", REFUSED, [true, true, true]),
             ("request", "there is no route for a TCP connection", [false, false, true]),
             ("membership sync", NO_ANSWER, [false, true, true]),
-            ("join", REFUSED, [false, true, true]),
             ("replication", BROKEN, [false, false, true]),
             ("probe", "no answer", [false, false, true]),
         ] {

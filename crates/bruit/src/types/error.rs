@@ -285,8 +285,8 @@ pub enum CallError {
     /// The write was applied, but too few nodes acknowledged it before the timeout or a disk failed. It is not rolled back.
     #[cfg(feature = "kv")]
     #[error(
-        "write applied, but only {} of {wanted} nodes acknowledged it: a disk is full or a node is unreachable; \
-         it is not rolled back",
+        "write applied, but only {} of {wanted} nodes acknowledged it: a disk is full, a node is unreachable, \
+         or the cluster has fewer replicas; it is not rolled back",
         written.safe.nodes()
     )]
     NotSafe {

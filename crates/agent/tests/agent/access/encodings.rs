@@ -2,6 +2,7 @@
 
 use super::{Site, assert_contains};
 use crate::kv_import::encodings;
+use crate::machine::{Machine, assert_exit};
 
 #[test]
 fn every_kind_of_file_is_read_in_every_encoding() {
@@ -37,5 +38,19 @@ fn every_kind_of_file_is_read_in_every_encoding() {
             assert_contains(&site.run(command, code), output);
         }
         site.write(name, original);
+    }
+}
+
+#[test]
+fn a_file_in_the_data_directory_may_be_repaired_in_any_editor() {
+    let machine = Machine::new();
+    let args = ["--data-dir", &machine.path("data")];
+    let (agent, _) = machine.start("a", &args);
+    assert_exit(&machine.run("tags --set city=Zürich"), 0);
+    drop(agent);
+    for contents in encodings(&machine.read("data/tags.json")) {
+        machine.write("data/tags.json", contents);
+        let _agent = machine.start("a", &args);
+        assert_eq!(machine.json(&["info"])["tags"]["city"], "Zürich");
     }
 }
