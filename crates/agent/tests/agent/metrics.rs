@@ -22,10 +22,8 @@ pub(crate) fn wait_for_metrics(machine: &Machine, lines: &[&str]) -> String {
 #[test]
 fn metrics_are_prometheus_text() {
     let (machine, _agents) = start_three(&[]);
-    let (_, page) = get(&machine, "/metrics");
-    for line in ["bruit_members{state=\"alive\"} 3", "bruit_state_nodes{state=\"alive\"} 3", "bruit_state_rebuilding 0"] {
-        assert!(page.contains(&format!("\n{line}\n")), "{line}: {page}");
-    }
+    let lines = ["bruit_members{state=\"alive\"} 3", "bruit_state_nodes{state=\"alive\"} 3", "bruit_state_rebuilding 0"];
+    let page = wait_for_metrics(&machine, &lines);
     let mut family = "";
     for line in page.lines() {
         if let Some(rest) = line.strip_prefix("# TYPE ") {

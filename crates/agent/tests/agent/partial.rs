@@ -28,7 +28,7 @@ fn active_views_are_bounded_and_event_reaches_all() {
     for i in 0..8 {
         assert_exit(&machine.bruit(&["agg", "set", "queue", &i.to_string(), "--agent", &format!("a{i}")]), 0);
     }
-    let queue = machine.json(&["agg", "get", "queue", "--agent", "a2"]);
+    let queue = machine.json(&["agg", "get", "queue", "--wait", "25s", "--agent", "a2"]);
     assert_eq!(
         (&queue["sum"], &queue["answered"], &queue["of"], &queue["max"]["node"]),
         (&28.0.into(), &8.into(), &8.into(), &"a7".into())

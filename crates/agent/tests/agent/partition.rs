@@ -3,6 +3,7 @@
 
 use crate::debian::{have, run};
 use crate::machine::{Agent, Machine, count_alive, skipped, user_values};
+use crate::state::wait_for_states;
 use std::process::Command;
 
 fn ip(line: &str) -> Result<(), String> {
@@ -101,6 +102,7 @@ fn heartbeats_are_relayed_around_a_cut_link() {
     let _c = hosts.agent_at(&machine, 2, "c", "10.79.0.3:7946", &both);
     let _a = hosts.agent_at(&machine, 1, "a", "10.79.0.1:7946", &both);
     machine.wait_for_members(&["a", "b", "c"], 3);
+    wait_for_states(&machine, &["a"], 3);
     ip(&format!("-n {} route add blackhole 10.79.0.3/32", hosts.name(1))).expect("a sends nothing to c");
     ip(&format!("-n {} rule add from 10.79.0.3 to 10.79.0.1 blackhole", hosts.name(2))).expect("c sends nothing to a");
     let version = |all: &serde_json::Value| all[0]["version"].as_u64().unwrap_or_default();

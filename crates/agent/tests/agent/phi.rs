@@ -26,8 +26,9 @@ fn both_detectors_run_and_disagreements_are_recorded() {
     let [_a, _b, c] = start_with_detector(&machine, "both");
     let has_samples =
         |all: &Value| all["nodes"].as_array().is_some_and(|n| n.len() == 2 && n.iter().all(|n| n["samples"].as_u64() > Some(20)));
-    let steady = machine.until(&LS, has_samples);
-    assert!(has_verdicts(&steady, "alive", "alive") && steady["detector"] == "both" && steady["threshold"] == 8.0, "{steady}");
+    // To phi, an agent that stalls for a second is unreachable until its next heartbeat.
+    let steady = machine.until(&LS, |all| has_samples(all) && has_verdicts(all, "alive", "alive"));
+    assert!(steady["detector"] == "both" && steady["threshold"] == 8.0, "{steady}");
     // A crash may be noticed by both detectors within one round. A paused process is not refused, so membership takes at least
     // two probe periods to declare it dead, which is twice the silence that phi needs.
     c.signal("-STOP");

@@ -28,7 +28,7 @@ fn reload_applies_dynamic_settings_and_lists_those_needing_restart() {
     std::fs::write(&file, VALID_SETTINGS).expect("a file");
     a.signal("-HUP");
     machine.until(&["tags"], |tags| tags["role"] == "web" && tags["zone"] == "a");
-    assert_eq!(machine.json(&["log"]), json!({ "filter": "info" }));
+    machine.until(&["log"], |log| *log == json!({ "filter": "info" }));
     let log = a.terminate();
     assert!(log.contains("SIGHUP") && log.contains("changed=\"log, leave_within, tags\""), "{log}");
 }

@@ -49,7 +49,11 @@ fn unacknowledged_leave_times_out() {
 
 #[test]
 fn reachability_lists_unresponsive_members() {
-    let (machine, [_a, b, _c]) = start_three(&[]);
+    // In this profile a ping waits five seconds, and a paused member stays live for long enough to be pinged.
+    let (machine, [_a, b, _c]) = start_three(&["--profile", "wan"]);
+    for name in ["a", "b", "c"] {
+        wait::until("the agent is ready", || machine.health(&["--agent", name])["ready"] == true);
+    }
     assert_exit(&machine.bruit(&["ping", "b", "--agent", "a"]), 0);
     assert_exit(&machine.bruit(&["reachability", "--agent", "a"]), 0);
     b.signal("-STOP");

@@ -1,14 +1,24 @@
 //! Endpoint state: replication, removal, schemas and namespace resets.
 
+use crate::http::get_from;
 use crate::machine::{Agent, Machine, assert_exit, assert_stderr, start_three, text, user_values};
 use crate::metrics::wait_for_metrics;
 use crate::wait;
 use serde_json::Value;
 use std::process::Output;
 
+/// Waits until each of these agents has the state of `count` nodes. `state ls NODE` fails for a member whose state has not arrived.
+#[track_caller]
+pub(crate) fn wait_for_states(machine: &Machine, names: &[&str], count: usize) {
+    for name in names {
+        machine.until(&["state", "ls", "--agent", name], |all| all.as_array().is_some_and(|all| all.len() == count));
+    }
+}
+
 #[test]
 fn value_set_on_one_agent_is_visible_on_all() {
     let (machine, _agents) = start_three(&[]);
+    wait_for_states(&machine, &["a", "b", "c"], 3);
     let mut watch = machine.follow(&["state", "watch", "--agent", "a"]);
     wait_for_metrics(&machine, &["bruit_control_streams 1"]);
     assert_exit(&machine.bruit(&["state", "set", "load", "0.7", "--agent", "a"]), 0);
@@ -31,11 +41,15 @@ fn value_set_on_one_agent_is_visible_on_all() {
 #[test]
 fn removed_key_disappears_on_all_agents() {
     let (machine, _agents) = start_three(&[]);
+    wait_for_states(&machine, &["a", "b", "c"], 3);
     let mut watch = machine.follow(&["state", "watch", "--agent", "c"]);
+    wait::until("the watch subscribes", || get_from(&machine, "c", "/metrics").1.contains("bruit_control_streams 1\n"));
     assert_exit(&machine.bruit(&["state", "set", "load", "-5", "--agent", "a"]), 0);
     assert_exit(&machine.bruit(&["state", "set", "zone", "x", "--agent", "a"]), 0);
     assert_exit(&machine.bruit(&["state", "set", "bucket/w", "1", "--agent", "a"]), 0);
-    machine.until(&["state", "ls", "a", "--agent", "b"], |all| user_values(&all[0]).len() == 3);
+    for name in ["b", "c"] {
+        machine.until(&["state", "ls", "a", "--agent", name], |all| user_values(&all[0]).len() == 3);
+    }
     assert_exit(&machine.bruit(&["state", "set", "bucket/w", "2", "--agent", "b"]), 0);
     machine.until(&["state", "get", "bucket/w", "--agent", "a"], |entry| entry["value"] == "2");
     machine.until(&["state", "get", "bucket/w", "--agent", "c"], |entry| entry["value"] == "2");
@@ -74,6 +88,7 @@ fn start_with_schemas(machine: &Machine, schemas: &str) -> (Agent, Agent) {
     let (a, at) = machine.start("a", &["-c", &config]);
     let (b, _) = machine.start("b", &["--join", &at]);
     machine.wait_for_members(&["a", "b"], 2);
+    wait_for_states(machine, &["a", "b"], 2);
     (a, b)
 }
 

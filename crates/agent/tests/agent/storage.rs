@@ -135,7 +135,9 @@ fn a_corrupt_or_missing_log_is_not_served_until_a_peer_has_repaired_it() {
         let (b, at_b) = machine.start("b", &["--data-dir", &dir_b, "--join", &at]);
         machine.until(&["kv", "status", "--agent", "b"], |status| status["stage"] == "whole");
         let keys = ["k1", "k2", "k3", "k4", "k5"];
-        keys.iter().for_each(|key| assert_exit(&machine.bruit(&["kv", "put", key, "1", "--ack", "2", "--agent", "a"]), 0));
+        for key in keys {
+            assert_exit(&machine.bruit(&["kv", "put", key, "1", "--ack", "2", "--wait", "50s", "--agent", "a"]), 0);
+        }
         drop((a, b));
         damage(&machine.path("a/kv"));
         let restart = || machine.start_at("a", &at, &["--data-dir", &dir_a]).0;

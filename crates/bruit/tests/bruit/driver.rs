@@ -1,6 +1,7 @@
 //! The driver on real sockets, running a minimal test protocol.
 
 use crate::common::{Event, Probe, ping, probe, wait};
+use crate::ports;
 use crate::wait::{TIMEOUT, until};
 use bruit::{Driver, Partition, StartError};
 use bruit_proto::{CloseReason, Duration};
@@ -36,9 +37,8 @@ async fn stream_transfers_a_megabyte_with_flow_control() {
 
 #[tokio::test]
 async fn connection_to_a_closed_port_is_refused() {
-    let (a, b) = (probe("127.0.0.1:0").await, probe("127.0.0.1:0").await);
-    let closed_port = b.local_addr();
-    b.stop().await;
+    let a = probe("127.0.0.1:0").await;
+    let closed_port: std::net::SocketAddr = ports::address().parse().unwrap();
     let mut events = a.events();
     let contact = a.contact(closed_port).await.unwrap();
     a.command(move |p, cx| p.send_blob(cx, contact, 1, Duration::from_secs(60))).await.unwrap();
