@@ -7,7 +7,7 @@ use crate::wait;
 use serde_json::Value;
 use std::process::Output;
 
-/// Waits until each of these agents has the state of `count` nodes. `state ls NODE` fails for a member whose state has not arrived.
+/// Waits until each of these agents has the state of `count` nodes. `state ls NODE` fails until that node's state has arrived.
 #[track_caller]
 pub(crate) fn wait_for_states(machine: &Machine, names: &[&str], count: usize) {
     for name in names {
