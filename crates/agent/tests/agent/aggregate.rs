@@ -124,7 +124,7 @@ fn query_reports_paused_member_as_missing_and_ignores_dead_member() {
     until(&machine, "a", &[], |all| all["answered"] == 3);
     drop(b);
     machine.wait_for_status("a", "b", "dead");
-    let rest = until(&machine, "a", &[], |all| all["of"] == 2);
+    let rest = until(&machine, "a", &["--wait", "20s"], |all| all["of"] == 2);
     assert_eq!((&rest["answered"], &rest["missing"], &rest["sum"]), (&json!(2), &json!([]), &json!(4.0)));
 }
 

@@ -27,7 +27,7 @@ fn write_failure_and_recovery_are_reported() {
     command.args(["-c", script, env!("CARGO_BIN_EXE_bruit"), &dir]).env("XDG_RUNTIME_DIR", &machine.0);
     let agent = Agent::spawn(&mut command);
     assert_exit(&machine.bruit(&["state", "set", "shared/answer", "42"]), 0);
-    assert_eq!(machine.until(&["health"], |health| health["ok"] == true)["disk"], Value::Null);
+    assert_eq!(poll("the agent is healthy", || machine.health(&[]), |health| health["ok"] == true)["disk"], Value::Null);
     assert!(set_file_size_limit(&agent, "0"));
     assert_exit(&machine.bruit(&["state", "set", "shared/other", "1"]), 5);
     assert_exit(&machine.bruit(&["state", "set", "shared/third", "1"]), 7);

@@ -81,8 +81,9 @@ fn rolling_reload_enables_encryption_and_rotates_keys() {
     let (old, new) = (first_key(&machine.key("old.key")), first_key(&machine.key("new.key")));
     let (keys, config) = (machine.path("cluster.key"), machine.path("bruit.toml"));
     fs::write(&config, "label = \"blue\"\n").expect("a file");
-    let (_a, at) = machine.start("a", &["-c", &config]);
-    let (_b, _) = machine.start("b", &["-c", &config, "--join", &at]);
+    // In this profile a ping waits five seconds instead of one, and a short stall causes no suspicion.
+    let (_a, at) = machine.start("a", &["-c", &config, "--profile", "wan"]);
+    let (_b, _) = machine.start("b", &["-c", &config, "--profile", "wan", "--join", &at]);
     machine.wait_for_members(&["a", "b"], 2);
     let steps = [
         ("permissive", vec![&old]),

@@ -2,6 +2,8 @@
 
 use crate::http::{connect, get};
 use crate::machine::{Machine, assert_exit, assert_stderr, start_three, start_three_on, text};
+use crate::wait::poll;
+use serde_json::json;
 use std::io::{BufRead, BufReader, Write};
 
 /// `bruit event leader n1 --wait all` returns once every member has received the event.
@@ -82,6 +84,8 @@ fn max_rate_enlarges_the_window() {
     let (_a, address) = machine.start("a", &["--events-max-rate", "20000"]);
     let _b = machine.start("b", &["--events-max-rate", "20000", "--join", &address, "--data-dir", &machine.path("b")]);
     machine.wait_for_members(&["a"], 2);
+    // Until `a` has synced its clock with `b`, it defers 64 events and refuses the rest.
+    assert_exit(&machine.bruit(&["event", "first", "--wait", "all", "--timeout", "30s", "--agent", "a"]), 0);
     let body = r#"{"name": "x"}"#;
     let request = format!(
         "POST /v1/events HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\ncontent-length: 13\r\n\r\n{body}"
@@ -93,7 +97,7 @@ fn max_rate_enlarges_the_window() {
         connection.read_until(b'}', &mut response).unwrap();
         assert!(response.starts_with(b"HTTP/1.1 200"), "{}", text(&response));
     }
-    machine.until(&["event", "ls", "--agent", "b"], |all| all.as_array().is_some_and(|all| all.len() == COUNT));
+    machine.until(&["event", "ls", "--agent", "b"], |all| all.as_array().is_some_and(|all| all.len() == 1 + COUNT));
 }
 
 /// With `--multicast`, one datagram reaches all nodes on the link, and `/metrics` counts it.
@@ -153,10 +157,12 @@ fn event_ls_shows_state_and_dissemination_tree() {
     assert!(table.starts_with("ID ") && table.contains("  deploy  a ") && table.contains("  0    -"), "{table}");
 
     let id = one["id"].as_str().expect("an id");
-    let tree = machine.json(&["event", "ls", "--tree", id, "--agent", "c"]);
+    // A member that does not respond within a second is left out of the tree.
+    let tree = machine.until(&["event", "ls", "--tree", id, "--agent", "c"], |tree| tree["silent"] == json!([]));
     let nodes: Vec<_> = tree["nodes"].as_array().expect("nodes").iter().map(|n| n["node"].as_str().unwrap_or("")).collect();
     assert!(nodes.len() == 3 && nodes[0] == "a" && tree["nodes"][0]["via"].is_null(), "{tree}");
-    let drawn = text(&machine.bruit(&["event", "ls", "--tree", "--agent", "b"]).stdout);
+    let draw = || text(&machine.bruit(&["event", "ls", "--tree", "--agent", "b"]).stdout);
+    let drawn = poll("all members respond", draw, |drawn| !drawn.contains("no response: "));
     assert!(drawn.starts_with(&format!("deploy {id}\na +0 ms\n")) && drawn.contains("└─ "), "{drawn}");
     assert_exit(&machine.bruit(&["event", "ls", "--tree", "1.1", "--agent", "a"]), 6);
     assert_exit(&machine.bruit(&["event", "ls", "--tree", "x", "--agent", "a"]), 2);

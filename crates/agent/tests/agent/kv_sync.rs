@@ -87,9 +87,10 @@ fn new_nodes_that_name_each_other_as_seeds_need_no_operator() {
 #[test]
 fn a_rolling_restart_without_disks_keeps_every_key() {
     let machine = Machine::new();
-    let (a, first) = machine.start("a", &[]);
-    let (b, second) = machine.start("b", &["--join", &first]);
-    let (c, third) = machine.start("c", &["--join", &first]);
+    // A leave waits until another replica has all 8 MB, which can take a slow machine longer than the default allows.
+    let (a, first) = machine.start("a", &["--leave-within", "1m"]);
+    let (b, second) = machine.start("b", &["--leave-within", "1m", "--join", &first]);
+    let (c, third) = machine.start("c", &["--leave-within", "1m", "--join", &first]);
     import(&machine, "a", 400, 20_000);
     let seeds = ["--join", &first, "--join", &second, "--join", &third];
     let mut restarted: Vec<Agent> = Vec::new();
