@@ -10,6 +10,7 @@ mod handle;
 mod http;
 mod keys;
 mod kv;
+mod leave;
 mod members;
 mod monitor;
 mod print;
@@ -121,6 +122,14 @@ pub(crate) fn run(command: &Client, agent: Option<String>, format: Output) -> Re
             }
             Client::ForceLeave { dead: true, prune, force, .. } => {
                 force_leave::run(ForceLeave { name: String::new(), prune: *prune, force: *force }, agent, format).await
+            }
+            Client::Leave { .. } => {
+                let control = leave::ControlSocket::at(socket.endpoint());
+                let code = print_reply(command, socket.request(&request).await?, format)?;
+                if let Some(control) = control {
+                    control.wait_for_removal().await;
+                }
+                Ok(code)
             }
             Client::Service(_) => print_reply(command, service::require_support(socket.request(&request).await?)?, format),
             _ => print_reply(command, socket.request(&request).await?, format),

@@ -24,6 +24,7 @@ fn agents_join_crash_rejoin_and_leave() {
     machine.wait_for_status("b", "c", "alive");
 
     assert_exit(&machine.bruit(&["leave", "--agent", "b"]), 0);
+    assert!(!std::fs::exists(machine.path("bruit/b.sock")).expect("a directory"), "another agent could not start yet");
     let (status, log) = b.wait();
     assert_eq!(status.code(), Some(0), "{log}");
     machine.wait_for_status("a", "b", "left");

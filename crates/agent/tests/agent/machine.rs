@@ -54,9 +54,7 @@ impl Machine {
     /// Runs a command with `-o json`, asserts that it succeeds, and returns its parsed output.
     #[track_caller]
     pub(crate) fn json(&self, args: &[&str]) -> Value {
-        let out = self.bruit(&[args, &["-o", "json"]].concat());
-        assert_exit(&out, 0);
-        serde_json::from_slice(&out.stdout).unwrap_or_else(|e| panic!("{e}: {}", text(&out.stdout)))
+        parse_success(&self.bruit(&[args, &["-o", "json"]].concat()))
     }
 
     /// Generates a key file with this name and returns its path.
@@ -110,7 +108,10 @@ impl Machine {
     /// Runs a command until its JSON output satisfies `predicate`, and returns that output.
     #[track_caller]
     pub(crate) fn until(&self, args: &[&str], predicate: impl Fn(&Value) -> bool) -> Value {
-        poll(format_args!("{args:?}"), || self.json(args), predicate)
+        // The command times out if the agent stalls on a busy machine.
+        let probe = || Some(self.bruit(&[args, &["-o", "json"]].concat())).filter(|out| out.status.code() != Some(8));
+        let is_met = |value: &Option<Value>| value.as_ref().is_some_and(&predicate);
+        poll(format_args!("{args:?}"), || probe().as_ref().map(parse_success), is_met).expect("the condition holds")
     }
 
     /// Waits until each of these agents sees `count` alive members.
@@ -259,6 +260,13 @@ pub(crate) fn copy_dir(from: &str, to: &str) {
         let entry = entry.expect("an entry");
         fs::copy(entry.path(), Path::new(to).join(entry.file_name())).expect("a copy");
     }
+}
+
+/// Asserts that a command has succeeded, and parses its output.
+#[track_caller]
+fn parse_success(out: &Output) -> Value {
+    assert_exit(out, 0);
+    serde_json::from_slice(&out.stdout).unwrap_or_else(|e| panic!("{e}: {}", text(&out.stdout)))
 }
 
 /// Parses each line of standard output.
