@@ -38,23 +38,18 @@ const LOCAL: &[&str] = &[
     "man",
 ];
 
-/// The commands that have only one output format.
-const UNFORMATTED: &[&str] = &["agent", "watch"];
-
-/// Hides the global options of `root` from the commands that ignore them. They are still accepted there.
+/// Hides the options for connecting to an agent from the commands that never do. They are still accepted there.
 pub(super) fn hide_unused_options(root: Command) -> Command {
-    let options: Vec<Arg> = root.get_arguments().filter(|option| option.is_global_set()).cloned().collect();
+    let is_for_connecting = |option: &&Arg| option.is_global_set() && option.get_id() != "output";
+    let options: Vec<Arg> = root.get_arguments().filter(is_for_connecting).cloned().collect();
     root.mut_subcommands(|command| hide_below("", command, &options))
 }
 
-fn hide_below(parent: &str, mut command: Command, options: &[Arg]) -> Command {
+fn hide_below(parent: &str, command: Command, options: &[Arg]) -> Command {
     let path = format!("{parent}{}", command.get_name());
-    for option in options {
-        let ignored_by = if option.get_id() == "output" { UNFORMATTED } else { LOCAL };
-        if ignored_by.contains(&path.as_str()) {
-            // A command's own definition replaces the inherited one, also for its subcommands.
-            command = command.arg(option.clone().hide(true));
-        }
+    if LOCAL.contains(&path.as_str()) {
+        // A command's own definition replaces the inherited one, also for its subcommands.
+        return command.args(options.iter().map(|option| option.clone().hide(true)));
     }
     command.mut_subcommands(|child| hide_below(&format!("{path} "), child, options))
 }
