@@ -192,7 +192,7 @@ fn timer_name(timer: &<Full as Protocol>::Timer) -> String {
         beside::Timer::RingControl(timer) => format!("ring.{timer:?}"),
         beside::Timer::Queries(timer) => format!("query.{timer:?}"),
         beside::Timer::Lifecycle(timer) => format!("lifecycle.{timer:?}"),
-        beside::Timer::Unicast(timer) => match *timer {},
+        beside::Timer::Unicast(timer) => format!("unicast.{timer:?}"),
     }
     .to_lowercase()
 }

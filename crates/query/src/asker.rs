@@ -1,5 +1,6 @@
 //! The asking side: gives each member its turn, and collects the outcomes.
 
+mod greetings;
 mod turn;
 
 use crate::query::Member;
@@ -9,6 +10,7 @@ use crate::{
     Reply, Request, Timer, Transfer,
 };
 use bruit_proto::{Context, Duration, PeerId, Record, Time, mutant};
+use greetings::{Greeting, Greetings};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use turn::{Stage, Step, Turn};
 
@@ -36,6 +38,7 @@ pub(crate) struct Asker {
     /// The turns that wait for one of the [`MAX_IN_FLIGHT`] slots.
     queue: VecDeque<TurnId>,
     in_flight: usize,
+    greetings: Greetings,
 }
 
 #[derive(Debug)]
@@ -61,6 +64,7 @@ impl Asker {
             next_batch: Time::ZERO,
             queue: VecDeque::new(),
             in_flight: 0,
+            greetings: Greetings::default(),
         }
     }
 
@@ -117,8 +121,12 @@ impl Asker {
 
     pub(crate) fn on_hello(&mut self, cx: &mut Context<'_, Queries>, counters: &mut Counters, member: PeerId, hello: Hello) {
         let (now, wall) = (cx.now, cx.wall);
-        for id in self.probing(member) {
-            self.update(cx, counters, id, |turn| turn.on_hello(now, wall, hello));
+        let probing = self.probing(member);
+        for id in &probing {
+            self.update(cx, counters, *id, |turn| turn.on_hello(now, wall, hello));
+        }
+        if let Some(round_trip_ms) = probing.iter().filter_map(|id| Some(self.turns.get(id)?.round_trip_ms)).max() {
+            self.greetings.insert(now, member, Greeting { hello, round_trip_ms });
         }
         self.advance(cx, counters);
     }
@@ -130,6 +138,7 @@ impl Asker {
         member: PeerId,
         sighting: Sighting,
     ) {
+        self.greetings.forget(member);
         if self.queries.is_empty() {
             return;
         }
@@ -153,6 +162,9 @@ impl Asker {
     pub(crate) fn on_sent(&mut self, cx: &mut Context<'_, Queries>, counters: &mut Counters, id: TurnId, delivery: Delivery) {
         let now = cx.now;
         self.in_flight -= 1;
+        if delivery != Delivery::Accepted {
+            self.greetings.forget(id.0);
+        }
         self.update(cx, counters, id, |turn| turn.on_sent(now, delivery));
         self.advance(cx, counters);
     }
@@ -160,6 +172,7 @@ impl Asker {
     pub(crate) fn on_unsent(&mut self, cx: &mut Context<'_, Queries>, counters: &mut Counters, id: TurnId) {
         let now = cx.now;
         self.in_flight -= 1;
+        self.greetings.forget(id.0);
         self.update(cx, counters, id, |turn| turn.on_unsent(now));
         self.advance(cx, counters);
     }
@@ -213,10 +226,13 @@ impl Asker {
         match f(turn) {
             Step::Wait(due) => self.schedule.set(id, due),
             Step::Probe(_) if id.0 == self.last.asker => self.greet_locally(cx, counters, id),
-            Step::Probe(due) => {
-                cx.notify(Event::Probe(id.0));
-                self.schedule.set(id, due);
-            }
+            Step::Probe(due) => match self.greetings.get(cx.now, id.0).filter(|greeting| turn.can_reuse(greeting)) {
+                Some(greeting) => self.reuse(cx, counters, id, greeting),
+                None => {
+                    cx.notify(Event::Probe(id.0));
+                    self.schedule.set(id, due);
+                }
+            },
             Step::Queue(due) => {
                 self.queue.push_back(id);
                 self.schedule.set(id, due);
@@ -233,6 +249,12 @@ impl Asker {
                 self.finish(cx, counters, id, Outcome::Silent, Some(Cause::Restarted));
             }
         }
+    }
+
+    fn reuse(&mut self, cx: &mut Context<'_, Queries>, counters: &mut Counters, id: TurnId, greeting: Greeting) {
+        let now = cx.now;
+        let wall = cx.wall;
+        self.update(cx, counters, id, |turn| turn.reuse(now, wall, greeting));
     }
 
     /// Takes the place of the probe and its reply if the member is this node.
@@ -283,7 +305,7 @@ impl Asker {
             active.running += 1;
             let id = (member.id, ltime);
             let has_left = active.has_left.remove(&member.id) == Some(true);
-            self.turns.insert(id, Turn::new(member, has_left, cx.now, cx.wall, active.query.timeout));
+            self.turns.insert(id, Turn::new(member, has_left, cx.now, cx.wall, &active.query));
             self.schedule.set(id, cx.now);
         }
     }

@@ -15,6 +15,7 @@
 //!
 //! **Deadlines.** The asker adds its remaining time to the clock readings in the [`Hello`]. They were taken earlier, so the
 //! result is a deadline on the member's own clocks that is not later than the asker's, however long any message is delayed.
+//! Requests that follow within 100 ms use the same readings, advanced by their age, and need no probe.
 //!
 //! **At most once.** All attempts that may have arrived carry the same session and deadline. A member remembers a query until
 //! that deadline, and refuses it afterwards. A restarted member has another session, and refuses it too. This is the scheme of
@@ -30,6 +31,7 @@ mod deadline;
 mod message;
 mod outcome;
 mod query;
+mod remembered;
 mod responder;
 mod schedule;
 mod transfer;

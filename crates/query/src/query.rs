@@ -21,6 +21,8 @@ pub struct Query {
     pub(crate) name: String,
     pub(crate) payload: Vec<u8>,
     pub(crate) timeout: Duration,
+    /// How long after the deadline the asker waits for an answer.
+    pub(crate) grace: Duration,
     pub(crate) parallel: usize,
     pub(crate) stop_on_failure: bool,
     members: Vec<String>,
@@ -35,6 +37,7 @@ impl Query {
             name: name.into(),
             payload: Vec::new(),
             timeout: DEFAULT_TIMEOUT,
+            grace: crate::ANSWER_GRACE,
             parallel: usize::MAX,
             stop_on_failure: false,
             members: Vec::new(),
@@ -72,6 +75,13 @@ impl Query {
     /// [`MAX_TIMEOUT`].
     pub fn timeout(mut self, timeout: Duration) -> Query {
         self.timeout = timeout;
+        self
+    }
+
+    /// Reports a member that has not answered at its deadline, instead of waiting [`ANSWER_GRACE`](crate::ANSWER_GRACE) longer for
+    /// the failure of a handler that is stopped then.
+    pub fn without_grace(mut self) -> Query {
+        self.grace = Duration::ZERO;
         self
     }
 

@@ -1,15 +1,14 @@
 //! The answering side: accepts each request at most once, and delivers its answer.
 
+use crate::remembered::Remembered;
 use crate::schedule::Schedule;
 use crate::transfer::retry_delay;
 use crate::{Counters, Delivery, Direct, Event, MAX_TIMEOUT, Outcome, Outgoing, Queries, QueryId, Request, Timer, Transfer};
 use bruit_proto::{Context, Duration, Time, mutant};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
 /// The maximum number of requests that are running or whose answer is undelivered. The answers take up to 33 MB.
 const MAX_PENDING: usize = 1_024;
-/// The maximum number of requests that are remembered until their deadline: 6,500 per second with the default timeout, in 4 MB.
-const MAX_REMEMBERED: usize = 65_536;
 /// The maximum number of answers in flight. With the asker's limit, queries use half of the streams that a node may open.
 const MAX_IN_FLIGHT: usize = 32;
 /// How long after the deadline an answer is still sent. The asker's deadline is later by the age of the clock reading.
@@ -17,8 +16,7 @@ const RETENTION: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
 pub(crate) struct Responder {
-    /// The accepted requests, by deadline.
-    remembered: BTreeSet<(Time, QueryId)>,
+    remembered: Remembered,
     pending: BTreeMap<QueryId, Pending>,
     schedule: Schedule<QueryId>,
     /// The answers that wait for one of the [`MAX_IN_FLIGHT`] slots.
@@ -48,11 +46,9 @@ impl Responder {
         request: Request,
         round_trip_ms: u16,
     ) -> bool {
-        while self.remembered.first().is_some_and(|(deadline, _)| *deadline <= cx.now) {
-            self.remembered.pop_first();
-        }
+        self.remembered.expire(cx.now);
         let (id, deadline) = (request.id, request.deadline.monotonic);
-        let is_remembered = self.remembered.contains(&(deadline, id)) && !mutant("answered queries are forgotten");
+        let is_remembered = self.remembered.contains(id, deadline) && !mutant("answered queries are forgotten");
         if is_remembered || self.pending.contains_key(&id) {
             counters.duplicates += 1;
             return true;
@@ -61,11 +57,10 @@ impl Responder {
             counters.expired += 1;
         } else if deadline > cx.now + MAX_TIMEOUT {
             counters.malformed += 1;
-        } else if self.pending.len() >= MAX_PENDING || self.remembered.len() >= MAX_REMEMBERED {
+        } else if self.pending.len() >= MAX_PENDING || !self.remembered.insert(id, deadline) {
             counters.overloaded += 1;
         } else {
             counters.received += 1;
-            self.remembered.insert((deadline, id));
             self.pending.insert(id, Pending { expires: deadline + RETENTION, answer: None, attempts: 0, round_trip_ms });
             self.schedule.set(id, deadline + RETENTION);
             cx.notify(Event::Request(request));
@@ -81,8 +76,8 @@ impl Responder {
             cx.notify(Event::Cancel(id));
         }
         // If the request is still on its way, it will be taken for a duplicate.
-        if deadline <= cx.now + MAX_TIMEOUT && self.remembered.len() < MAX_REMEMBERED {
-            self.remembered.insert((deadline, id));
+        if deadline <= cx.now + MAX_TIMEOUT {
+            self.remembered.insert(id, deadline);
         }
     }
 

@@ -93,7 +93,7 @@ pub enum Event<E, F = Never> {
 
 compose_with_core! {
     [impl [Q: Protocol, R: Protocol] Beside<Q, R>, tells Event<Q::Event, R::Event>,
-     says [Own = Q, Also = R] and Core(core::Event), seats at, fills [Events, Swim, Own, Also, Guest, Kv, Ring], on the wire;]
+     says [Own = Q, Also = R] and Core(core::Event), seats at, fills [Events, Swim, Own, Also, Guest, Kv, Ring, Unicast], on the wire;]
     core at [core], indices [3 under [0, 0], required by on_swim_message] [4 under [0, 1]] [5 under [0, 2]] [9];
     // Columns: accessor, field, RNG, peers, tags, and the index, which is also the storage key prefix.
     /// The protocol `Q`: history, or a custom protocol.
@@ -366,6 +366,11 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
         self.call_unicast(cx, |unicast, cx| unicast.send(cx, to, message))
     }
 
+    /// Moves later direct messages to new connections. See [`Unicast::renew_connections`].
+    pub fn renew_connections(&mut self, cx: &mut Context<'_, Self>) {
+        self.call_unicast(cx, |unicast, cx| unicast.renew_connections(cx));
+    }
+
     /// Returns the ring versions that other members have reported, or `None` if this node has no ring.
     pub fn agreement(&self) -> Option<&Agreement> {
         self.agreement.get()
@@ -487,6 +492,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
         self.call_own(cx, |own, cx| own.on_peer(cx, peer, change));
         self.call_also(cx, |also, cx| also.on_peer(cx, peer, change));
         self.notify_announced_protocols(cx, peer, change);
+        self.call_unicast(cx, |unicast, cx| unicast.on_peer(cx, peer, change));
         self.notify_queries(cx, peer, change);
     }
 }

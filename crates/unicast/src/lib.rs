@@ -1,29 +1,45 @@
 //! Direct messages between members, acknowledged and delivered at most once.
 //!
 //! ```text
-//!   send ── DirectMessage, on a new stream ──> Event::Came ──> the receiver accepts or refuses it
+//!   send ── DirectMessage, on a stream ──────> Event::Came ──> the receiver accepts or refuses it
 //!   Event::Done <──────────────── Ack ──────── acknowledge
 //! ```
 //!
 //! The stream retransmits lost data, so a message is never sent twice and the receiver needs no deduplication state. Messages
 //! that are in flight at the same time may arrive out of order.
+//!
+//! **Kept connections.** A sender follows its first message to a peer with an offer to keep the connection. The offer is an
+//! acknowledgement, on which earlier releases close their side, as they do anyway. Once it is accepted, all messages to that peer
+//! share the connection, and are acknowledged in order. It closes when it has been idle for [`IDLE_TIMEOUT`], when a message times
+//! out, or when the peer's membership changes. A message that finds no kept connection gets one of its own.
 
 mod deprecated;
+mod inbound;
+mod link;
 mod message;
 
 #[allow(deprecated)]
 pub use deprecated::{DEADLINE, Letter};
 pub use message::{DirectMessage, Message};
 
-use bruit_proto::{Class, Context, Duration, Origin, PeerId, Protocol, StreamEvent, StreamId};
-use std::collections::BTreeSet;
-use std::convert::Infallible;
+use bruit_proto::{Change, Class, Context, Duration, Origin, Outlet, PeerId, Protocol, Room, StreamEvent, StreamId, Time};
+use inbound::Inbound;
+use link::{InFlight, Link};
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 /// How long a sender waits for an acknowledgement. This gives TCP time for three attempts to connect.
 pub const ACK_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum number of messages that a node has in flight: a quarter of the streams that it may open, and up to 2 MiB.
 pub const MAX_PENDING: usize = 64;
+/// How long an unused connection is kept. It is half of the time after which the receiver would drop it.
+pub const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The maximum number of peers to which a node keeps a connection: a quarter of the streams that it may open.
+pub const MAX_KEPT_CONNECTIONS: usize = 64;
+/// The ids of the messages on kept connections start here, far above the id of any stream.
+const FIRST_SHARED_ID: u64 = 1 << 63;
+/// The name of the exchange in the log.
+const EXCHANGE: &str = "request";
 
 /// The reason why a message was not acknowledged. It may still have been delivered only if the reason is
 /// [`Unanswered`](Undelivered::Unanswered).
@@ -69,14 +85,31 @@ pub enum Event {
     Done(StreamId, Result<(), Undelivered>),
 }
 
+/// A timer of [`Unicast`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum Timer {
+    /// A message on a kept connection has timed out, or the connection is idle.
+    Deadline,
+    /// The inbound connections that are not kept are due to be closed.
+    Close,
+}
+
 /// The direct message protocol of one node.
 #[derive(Debug, Default)]
 pub struct Unicast {
-    /// The messages whose streams are still connecting.
+    /// The messages whose own connections are not open yet.
     unsent: Vec<(StreamId, DirectMessage)>,
     pending: BTreeSet<StreamId>,
     /// The messages in flight that do not count towards [`MAX_PENDING`].
     unmetered: BTreeSet<StreamId>,
+    /// The connections that are kept, or have been offered to be. Each stays here until both sides have closed it.
+    links: BTreeMap<PeerId, Link>,
+    /// The number of messages that have been added to kept connections.
+    shared: u64,
+    /// When [`Timer::Deadline`] fires.
+    armed: Option<Time>,
+    inbound: Inbound,
 }
 
 impl Unicast {
@@ -89,10 +122,9 @@ impl Unicast {
         if self.pending.len() == MAX_PENDING {
             return Err(Undelivered::Busy);
         }
-        let stream = cx.open(to, Class::Ask, ACK_TIMEOUT);
-        self.pending.insert(stream);
-        self.unsent.push((stream, message));
-        Ok(stream)
+        let id = self.start(cx, to, message, ACK_TIMEOUT);
+        self.pending.insert(id);
+        Ok(id)
     }
 
     /// Sends a message like [`send`](Unicast::send), for a protocol that limits its own messages in flight. It does not count
@@ -108,17 +140,19 @@ impl Unicast {
         timeout: Duration,
     ) -> Result<StreamId, Undelivered> {
         check(cx, to, &message)?;
-        let stream = cx.open(to, Class::Ask, timeout);
-        self.unmetered.insert(stream);
-        self.unsent.push((stream, message));
-        Ok(stream)
+        let id = self.start(cx, to, message, timeout);
+        self.unmetered.insert(id);
+        Ok(id)
     }
 
-    /// Replies to a [received](Event::Came) message, reporting whether it was accepted.
+    /// Replies to a [received](Event::Came) message, reporting whether it was accepted. The messages of one stream must be
+    /// acknowledged in the order of their arrival.
     pub fn acknowledge(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, taken: bool) {
-        // If the stream has already closed, the sender detects that on its side.
-        _ = cx.write(stream, Message::Ack { taken });
-        cx.close(stream);
+        match cx.write(stream, Message::Ack { taken }) {
+            Ok(()) => self.inbound.on_acknowledged(cx, stream),
+            // The sender would take a later acknowledgement for this one.
+            Err(_) => self.inbound.close(cx, stream),
+        }
     }
 
     /// Returns the number of messages in flight that count towards [`MAX_PENDING`].
@@ -126,10 +160,97 @@ impl Unicast {
         self.pending.len()
     }
 
-    fn finish(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, outcome: Result<(), Undelivered>) {
-        if self.pending.remove(&stream) || self.unmetered.remove(&stream) {
-            cx.notify(Event::Done(stream, outcome));
+    /// Closes the kept connections once their messages have an outcome. Call this when the encryption keys change, so that no
+    /// later message uses a connection whose key is about to be removed.
+    pub fn renew_connections(&mut self, cx: &mut Context<'_, Self>) {
+        for link in self.links.values_mut() {
+            link.retire();
+            link.close_if_done(cx);
         }
+    }
+
+    fn start(&mut self, cx: &mut Context<'_, Self>, to: PeerId, message: DirectMessage, timeout: Duration) -> StreamId {
+        let deadline = cx.now + timeout;
+        let has_room = self.links.len() < MAX_KEPT_CONNECTIONS;
+        let id = match self.links.get_mut(&to) {
+            Some(link) if link.is_usable(cx.now) => {
+                self.shared += 1;
+                let id = StreamId(FIRST_SHARED_ID + self.shared);
+                link.push(cx, InFlight { id, deadline, unsent: Some(message) });
+                id
+            }
+            None if has_room => {
+                let id = cx.open(to, Class::Bulk, IDLE_TIMEOUT + ACK_TIMEOUT);
+                self.links.insert(to, Link::new(id, InFlight { id, deadline, unsent: Some(message) }));
+                id
+            }
+            _ => {
+                let id = cx.open(to, Class::Ask, timeout);
+                self.unsent.push((id, message));
+                return id;
+            }
+        };
+        self.arm(cx, Some(deadline));
+        id
+    }
+
+    fn arm(&mut self, cx: &mut Context<'_, Self>, at: Option<Time>) {
+        if let Some(at) = at.filter(|at| self.armed.is_none_or(|armed| *at < armed)) {
+            self.armed = Some(at);
+            cx.set(Timer::Deadline, at.since(cx.now));
+        }
+    }
+
+    fn link_on(&mut self, stream: StreamId) -> Option<(PeerId, &mut Link)> {
+        self.links.iter_mut().find(|(_, link)| link.stream == stream).map(|(peer, link)| (*peer, link))
+    }
+
+    fn on_ack(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, taken: bool) {
+        let outcome = if taken { Ok(()) } else { Err(Undelivered::Refused) };
+        if let Some((_, link)) = self.link_on(stream) {
+            let completed = link.on_ack(cx.now, taken);
+            link.close_if_done(cx);
+            let deadline = link.next_deadline();
+            self.arm(cx, deadline);
+            if let Some(id) = completed {
+                self.finish(cx, id, outcome);
+            }
+        } else if self.finish(cx, stream, outcome) || !taken {
+            self.inbound.close(cx, stream);
+        } else {
+            self.inbound.on_offer(cx, stream);
+        }
+    }
+
+    fn expire(&mut self, cx: &mut Context<'_, Self>) {
+        let mut expired = Vec::new();
+        for (peer, link) in &mut self.links {
+            let messages = link.expire(cx.now);
+            if !messages.is_empty() && link.is_open() {
+                cx.report(*peer, EXCHANGE, "the peer did not answer in time");
+            }
+            expired.extend(messages);
+            link.close_if_done(cx);
+        }
+        for message in expired {
+            self.fail(cx, message.id, message.unsent.is_some());
+        }
+        self.armed = None;
+        self.arm(cx, self.links.values().filter_map(Link::next_deadline).min());
+    }
+
+    fn fail(&mut self, cx: &mut Context<'_, Self>, id: StreamId, is_unsent: bool) {
+        let reason = if is_unsent && self.unmetered.contains(&id) { Undelivered::NotConnected } else { Undelivered::Unanswered };
+        self.finish(cx, id, Err(reason));
+    }
+
+    /// Reports the outcome of a message. Returns whether it was in flight.
+    fn finish(&mut self, cx: &mut Context<'_, Self>, id: StreamId, outcome: Result<(), Undelivered>) -> bool {
+        let was_in_flight = self.pending.remove(&id) || self.unmetered.remove(&id);
+        if was_in_flight {
+            cx.notify(Event::Done(id, outcome));
+        }
+        was_in_flight
     }
 }
 
@@ -140,7 +261,7 @@ fn check(cx: &Context<'_, Unicast>, to: PeerId, message: &DirectMessage) -> Resu
 
 impl Protocol for Unicast {
     type Message = Message;
-    type Timer = Infallible;
+    type Timer = Timer;
     type Event = Event;
 
     fn on_start(&mut self, _: &mut Context<'_, Self>) {}
@@ -149,30 +270,63 @@ impl Protocol for Unicast {
         let Some(stream) = from.path.stream() else { return cx.reject(from, "letters go by stream") };
         match (message, from.peer) {
             // The sender may have just joined, so membership is not checked. The cluster label and keys exclude outsiders.
-            (Message::Letter(direct), Some(peer)) => return cx.notify(Event::Came(stream, peer, direct)),
-            (Message::Letter(_), None) => cx.reject(from, "a letter without a sender"),
-            (Message::Ack { taken }, _) => self.finish(cx, stream, if taken { Ok(()) } else { Err(Undelivered::Refused) }),
+            (Message::Letter(direct), Some(peer)) => {
+                self.inbound.on_message(stream);
+                cx.notify(Event::Came(stream, peer, direct));
+            }
+            (Message::Letter(_), None) => {
+                cx.reject(from, "a letter without a sender");
+                cx.close(stream);
+            }
+            (Message::Ack { taken }, _) => self.on_ack(cx, stream, taken),
         }
-        cx.close(stream);
     }
 
-    fn on_timer(&mut self, _: &mut Context<'_, Self>, timer: Infallible) {
-        match timer {}
+    fn on_timer(&mut self, cx: &mut Context<'_, Self>, timer: Timer) {
+        match timer {
+            Timer::Deadline => self.expire(cx),
+            Timer::Close => self.inbound.close_finished(cx),
+        }
+    }
+
+    /// The peer may have restarted, in which case its connection is broken.
+    fn on_peer(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, _: Change) {
+        if let Some(link) = self.links.get_mut(&peer) {
+            link.retire();
+            link.close_if_done(cx);
+        }
     }
 
     fn on_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, event: StreamEvent) {
         let unsent = self.unsent.extract_if(.., |(id, _)| *id == stream).next();
-        match (event, unsent) {
-            (StreamEvent::Opened, Some((_, direct))) => {
+        match (event, self.link_on(stream), unsent) {
+            (StreamEvent::Opened, Some((_, link)), _) => {
+                link.on_opened(cx);
+                link.close_if_done(cx);
+            }
+            (StreamEvent::Opened, None, Some((_, direct))) => {
                 // The write cannot fail: the largest message fits in an empty stream buffer.
                 _ = cx.write(stream, Message::Letter(direct));
                 cx.close(stream);
             }
-            (StreamEvent::Opened, None) => {}
-            (StreamEvent::Closed(_), Some(_)) if self.unmetered.contains(&stream) => {
-                self.finish(cx, stream, Err(Undelivered::NotConnected));
+            (StreamEvent::Opened, None, None) => {}
+            (StreamEvent::Closed(_), Some((peer, _)), _) => {
+                for message in self.links.remove(&peer).into_iter().flat_map(Link::into_messages) {
+                    self.fail(cx, message.id, message.unsent.is_some());
+                }
             }
-            (StreamEvent::Closed(_), _) => self.finish(cx, stream, Err(Undelivered::Unanswered)),
+            (StreamEvent::Closed(_), None, unsent) => self.fail(cx, stream, unsent.is_some()),
+        }
+        if event != StreamEvent::Opened {
+            self.inbound.forget(stream);
+        }
+    }
+
+    fn fill(&mut self, _: &mut Context<'_, Self>, to: Outlet, room: &mut Room<'_, Message>) {
+        if let Outlet::Stream(stream) = to
+            && let Some((_, link)) = self.link_on(stream)
+        {
+            link.fill(room);
         }
     }
 }

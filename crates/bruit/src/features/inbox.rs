@@ -182,8 +182,8 @@ impl Node {
     /// [inbox](Node::inbox). `member` comes from [`Record::id`](crate::Record::id), [`Received::from`] or [`PeerId::named`].
     ///
     /// A message is delivered at most once. Up to 64 are in flight, each for at most five seconds, and further calls wait. Half
-    /// of these slots are limited to one per member, so calls to an unresponsive member do not hold up calls to others. Each
-    /// message takes a TCP connection: use this for commands and replies, not for bulk traffic.
+    /// of these slots are limited to one per member, so calls to an unresponsive member do not hold up calls to others.
+    /// Messages to one member share a TCP connection, which closes after five idle seconds.
     ///
     /// # Errors
     /// Returns [`CallError::Undelivered`] with the reason if the message was not acknowledged, or [`CallError::Stopped`].

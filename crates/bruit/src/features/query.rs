@@ -76,6 +76,9 @@ pub enum QueryError {
     /// A [request](Node::request) had this outcome, which is not [`Outcome::Ok`].
     #[error("request did not succeed: {0}")]
     Unsuccessful(Outcome),
+    /// The handler of a [request](Node::request) succeeded, but its output exceeded [`MAX_PAYLOAD`]. This is the start of it.
+    #[error("the answer was cut off at {} bytes; answer with at most {MAX_PAYLOAD}", .0.output.len())]
+    Truncated(Answer),
     /// The node has stopped.
     #[error(transparent)]
     Stopped(#[from] Stopped),
@@ -126,6 +129,7 @@ impl Replies {
 
     pub(crate) fn answer_of(reply: Option<Reply>) -> Result<Answer, QueryError> {
         match reply.ok_or(Stopped)?.outcome {
+            Outcome::Ok(answer) if answer.truncated => Err(QueryError::Truncated(answer)),
             Outcome::Ok(answer) => Ok(answer),
             outcome => Err(QueryError::Unsuccessful(outcome)),
         }
@@ -189,10 +193,12 @@ impl Node {
         Ok(self.handle().command(move |full, cx| router.ask(full, cx, query, Some(commands))).await??)
     }
 
-    /// Sends a query to the member with exactly this name, which may be this node, and waits for its answer.
+    /// Sends a query to the member with exactly this name, which may be this node, and waits at most `timeout` for its answer.
+    /// Requests to one member share a connection.
     ///
     /// # Errors
-    /// Returns [`QueryError::Unsuccessful`] with any outcome other than success, and otherwise fails like [`Node::query`].
+    /// Returns [`QueryError::Unsuccessful`] with any outcome other than success, and [`QueryError::Truncated`] if the answer is
+    /// too large. Otherwise fails like [`Node::query`].
     ///
     /// # Cancel safety
     /// The member may or may not run the query.
@@ -203,7 +209,7 @@ impl Node {
         payload: impl Into<Vec<u8>>,
         timeout: Duration,
     ) -> Result<Answer, QueryError> {
-        let mut replies = self.query(Query::new(name).member(member).payload(payload).timeout(timeout)).await?;
+        let mut replies = self.query(Query::new(name).member(member).payload(payload).timeout(timeout).without_grace()).await?;
         Replies::answer_of(replies.next().await)
     }
 

@@ -85,7 +85,7 @@ impl SimNode<'_> {
         payload: impl Into<Vec<u8>>,
         timeout: Duration,
     ) -> Result<Answer, QueryError> {
-        let mut replies = self.query(Query::new(name).member(member).payload(payload).timeout(timeout))?;
+        let mut replies = self.query(Query::new(name).member(member).payload(payload).timeout(timeout).without_grace())?;
         Replies::answer_of(self.next_reply(&mut replies))
     }
 

@@ -66,10 +66,12 @@ async fn each_selected_member_has_an_outcome() {
 }
 
 #[tokio::test]
-async fn request_carries_the_largest_payload_and_cuts_longer_output() {
+async fn request_carries_the_largest_payload_and_fails_on_longer_output() {
     let nodes = cluster(2).await;
     serve(nodes[1].handle_queries(["twice"]).unwrap(), |payload| Answer::ok(payload.repeat(2)));
-    let answer = nodes[0].request("n1", "twice", vec![7; MAX_PAYLOAD], LONG).await.unwrap();
+    assert_eq!(nodes[0].request("n1", "twice", vec![7; MAX_PAYLOAD / 2], LONG).await, Ok(Answer::ok(vec![7; MAX_PAYLOAD])));
+    let result = nodes[0].request("n1", "twice", vec![7; MAX_PAYLOAD], LONG).await;
+    let Err(QueryError::Truncated(answer)) = result else { panic!("the answer is not reported as cut off") };
     assert_eq!((answer.output, answer.truncated), (vec![7; MAX_PAYLOAD], true));
     assert_eq!(nodes[0].request("n1", "other", "", LONG).await, Err(QueryError::Unsuccessful(Outcome::NoHandler)));
     assert_eq!(nodes[0].request("n*", "twice", "", LONG).await, Err(InvalidQuery::NoMatch { down: vec![] }.into()));

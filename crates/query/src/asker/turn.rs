@@ -1,8 +1,9 @@
 //! The progress of one query on one member.
 
+use super::greetings::Greeting;
 use crate::query::Member;
 use crate::transfer::retry_delay;
-use crate::{ANSWER_GRACE, Cause, Deadline, Delivery, Hello, Outcome, RESTART_GRACE};
+use crate::{Cause, Deadline, Delivery, Hello, Outcome, Query, RESTART_GRACE};
 use bruit_kit::Backoff;
 use bruit_proto::{Duration, Time, Wall, mutant};
 
@@ -11,7 +12,7 @@ const PROBE_DELAY: Backoff = Backoff::new(Duration::from_millis(100), Duration::
 /// The interval at which a member that has failed or left is looked up again. This sends nothing.
 const ABSENT_DELAY: Duration = Duration::from_millis(200);
 /// A member's time is shortened by one part in this many, in case its clock is slower. NTP slews a clock by at most 500 ppm.
-const DRIFT_DIVISOR: u32 = 1_000;
+pub(super) const DRIFT_DIVISOR: u32 = 1_000;
 /// The refusals after which a member is busy. One may also be due to an outdated [`Hello`], which the next attempt replaces.
 const MAX_REFUSALS: u32 = 3;
 
@@ -63,6 +64,8 @@ pub(super) struct Turn {
     /// The member's session, and the deadline on its clocks. They are fixed once the query may have run.
     target: Option<(u64, Deadline)>,
     deadline: Deadline,
+    /// When a member that may be running the query counts as silent.
+    answer_due: Time,
     /// The number of probes in this attempt, and the time of the first.
     probes: u32,
     first_probe: Time,
@@ -82,15 +85,16 @@ pub(super) struct Turn {
 }
 
 impl Turn {
-    pub(super) fn new(member: Member, has_left: bool, now: Time, wall: Wall, timeout: Duration) -> Turn {
-        let (stage, deadline) = (Stage::Probing, Deadline::after(now, wall, timeout));
+    pub(super) fn new(member: Member, has_left: bool, now: Time, wall: Wall, query: &Query) -> Turn {
+        let deadline = Deadline::after(now, wall, query.timeout);
         Turn {
             name: member.name,
             started: now,
-            stage,
+            stage: Stage::Probing,
             attempts: 0,
             target: None,
             deadline,
+            answer_due: deadline.monotonic + query.grace,
             round_trip_ms: u16::MAX,
             probes: 0,
             first_probe: now,
@@ -110,7 +114,7 @@ impl Turn {
     }
 
     pub(super) fn on_due(&mut self, now: Time, wall: Wall, is_live: bool) -> Step {
-        if now >= self.deadline.monotonic + ANSWER_GRACE && self.may_have_run() {
+        if now >= self.answer_due && self.may_have_run() {
             return Step::Finish(Outcome::Silent, self.has_left.then_some(Cause::Left));
         }
         if self.deadline.remaining(now, wall).is_zero() {
@@ -169,11 +173,22 @@ impl Turn {
         Step::Queue(self.deadline.monotonic)
     }
 
+    /// Returns whether the reply to an earlier turn's probe can take the place of this turn's first.
+    pub(super) fn can_reuse(&self, greeting: &Greeting) -> bool {
+        self.attempts == 0 && greeting.hello.session == self.first_session
+    }
+
+    pub(super) fn reuse(&mut self, now: Time, wall: Wall, greeting: Greeting) -> Step {
+        let step = self.on_hello(now, wall, greeting.hello);
+        self.round_trip_ms = greeting.round_trip_ms;
+        step
+    }
+
     /// Starts an attempt. Returns the session and the deadline for the request, and when the turn is next due.
     pub(super) fn send(&mut self) -> ((u64, Deadline), Time) {
         self.stage = Stage::Sending;
         self.attempts += 1;
-        (self.target.expect("a queued turn has had a hello"), self.deadline.monotonic + ANSWER_GRACE)
+        (self.target.expect("a queued turn has had a hello"), self.answer_due)
     }
 
     pub(super) fn on_sent(&mut self, now: Time, delivery: Delivery) -> Step {
@@ -200,7 +215,7 @@ impl Turn {
         let earlier = self.cancel_attempts.unwrap_or_default();
         self.cancel_attempts = Some(earlier + 1);
         let (_, deadline) = self.target.expect("a query that may have run has a target");
-        (earlier, deadline.monotonic, self.deadline.monotonic + ANSWER_GRACE)
+        (earlier, deadline.monotonic, self.answer_due)
     }
 
     pub(super) fn on_cancel_sent(&mut self, now: Time, delivery: Delivery) -> Step {
@@ -217,7 +232,7 @@ impl Turn {
             self.cancel_attempts = Some(0);
         }
         match self.stage {
-            Stage::Sending => Step::Wait(self.deadline.monotonic + ANSWER_GRACE),
+            Stage::Sending => Step::Wait(self.answer_due),
             _ => self.stop_sending(Outcome::Skipped),
         }
     }
@@ -231,13 +246,13 @@ impl Turn {
     /// query behind a partition, or in another process.
     fn await_answer(&mut self) -> Step {
         if self.is_answer_lost() {
-            return Step::Hold(self.deadline.monotonic + ANSWER_GRACE);
+            return Step::Hold(self.answer_due);
         }
         if self.cancel_attempts.is_some() {
             self.stage = Stage::Queued;
             return Step::Queue(self.deadline.monotonic);
         }
         self.stage = Stage::Waiting;
-        Step::Wait(self.deadline.monotonic + ANSWER_GRACE)
+        Step::Wait(self.answer_due)
     }
 }

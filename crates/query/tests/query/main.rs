@@ -4,8 +4,8 @@ use bruit_proto::harness::{Harness, Links};
 use bruit_proto::laws::{ConformanceTest, corrupted, corrupted_round_trips, round_trips};
 use bruit_proto::{Context, Duration, PeerId, Reader, Record, Tags, Time, Wall, Wire, put_bytes, put_varint};
 use bruit_query::{
-    Answer, Deadline, Direct, Event, Hello, InvalidQuery, MAX_NAME, MAX_PAYLOAD, MAX_QUERIES, MAX_REASON, MAX_TIMEOUT, Outcome,
-    Queries, Query,
+    Answer, Deadline, Delivery, Direct, Event, Hello, InvalidQuery, MAX_NAME, MAX_PAYLOAD, MAX_QUERIES, MAX_REASON, MAX_TIMEOUT,
+    Outcome, Queries, Query, Transfer,
 };
 
 const SESSION: u64 = 7;
@@ -137,4 +137,23 @@ fn passes_conformance_tests() {
         most: 1,
     }
     .check();
+}
+
+#[test]
+fn responder_with_a_full_memory_accepts_new_requests_and_repeats_none() {
+    const REQUESTS: u64 = 70_000;
+    let mut net = node();
+    let deadline = deadline(&mut net, SECOND);
+    for ltime in 1..=REQUESTS {
+        assert!(deliver(&mut net, ltime, SESSION, deadline), "request {ltime}");
+        let [Event::Request(request)] = &net.events(1)[..] else { panic!("request {ltime} did not run") };
+        net.turn(1, |node, cx| {
+            node.answer(cx, request.id, Outcome::NoHandler);
+            node.on_sent(cx, Transfer::Answer(request.id), Delivery::Accepted);
+        });
+        net.events(1);
+    }
+    let accepted = [1, 2_000, REQUESTS].map(|ltime| deliver(&mut net, ltime, SESSION, deadline));
+    assert_eq!(accepted, [false, false, true]);
+    assert_eq!(net.site(1).counters().received, REQUESTS);
 }

@@ -64,7 +64,11 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
         if needs_cluster && self.lifecycle.get().is_some_and(|lifecycle| lifecycle.status().wait.is_some()) {
             return self.queries.get().map(|_| query.check().and(Err(InvalidQuery::NoCluster)));
         }
-        let members: Vec<_> = swim.members().map(|member| (member.status, member.record.clone())).collect();
+        let entry = |member: &swim::Member| (member.status, member.record.clone());
+        let members: Vec<_> = match query.named_members() {
+            Some([name]) => swim.member(PeerId::named(name)).map(entry).into_iter().collect(),
+            _ => swim.members().map(entry).collect(),
+        };
         let live = members.iter().filter(|(status, _)| status.is_live()).map(|(_, record)| &**record);
         let failed = members.iter().filter(|(status, _)| *status == Status::Dead).map(|(_, record)| &**record);
         self.call_queries(cx, |queries, cx| queries.ask(cx, query, live, failed))

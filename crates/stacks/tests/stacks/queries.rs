@@ -2,6 +2,7 @@
 
 mod absence;
 mod cluster;
+mod connections;
 mod swarm;
 
 use crate::cluster::SECOND;

@@ -51,7 +51,7 @@ fn passes_conformance_tests() {
             _ = node.send(cx, PeerId(1), direct_message(bytes));
         },
         arbitrary: &|rng| corrupted(&samples, rng),
-        timers: 0,
+        timers: 2,
         holds: &Unicast::pending,
         most: 1,
     }
