@@ -38,11 +38,19 @@ struct Waiting {
     bytes: usize,
     request_at: Time,
     deadline: Time,
+    /// The number of handshakes that have been sent while an update was waiting.
+    urgent_requests: u32,
 }
 
 impl Deferred {
     fn waiting(&mut self, peer: PeerId, now: Time) -> &mut Waiting {
-        self.peers.entry(peer).or_insert(Waiting { messages: Vec::new(), bytes: 0, request_at: now, deadline: now + TIMEOUT })
+        self.peers.entry(peer).or_insert(Waiting {
+            messages: Vec::new(),
+            bytes: 0,
+            request_at: now,
+            deadline: now + TIMEOUT,
+            urgent_requests: 0,
+        })
     }
 
     /// Requests a handshake with `peer`, unless one is under way.
@@ -64,6 +72,10 @@ impl Deferred {
         true
     }
 
+    pub(crate) fn count(&self, peer: PeerId) -> usize {
+        self.peers.get(&peer).map_or(0, |waiting| waiting.messages.len())
+    }
+
     /// Ends the wait for `peer`, and returns its messages.
     pub(crate) fn take(&mut self, peer: PeerId) -> Vec<Pending> {
         let Some(waiting) = self.peers.remove(&peer) else { return Vec::new() };
@@ -78,11 +90,17 @@ impl Deferred {
         expired.into_iter().map(|peer| self.take(peer).len() as u64).sum()
     }
 
-    /// Returns the peers to send a handshake to now.
-    pub(crate) fn take_due(&mut self, now: Time) -> Vec<PeerId> {
+    /// Returns the peers to send a handshake to now. While an update waits, the handshake is repeated as the update would be:
+    /// after the peer's `timeout`, which then doubles.
+    pub(crate) fn take_due(&mut self, now: Time, timeout: impl Fn(PeerId) -> Duration) -> Vec<PeerId> {
         let mut due = Vec::new();
         for (peer, waiting) in self.peers.iter_mut().filter(|(_, waiting)| waiting.request_at <= now) {
-            waiting.request_at = now + RETRY_INTERVAL;
+            let mut interval = RETRY_INTERVAL;
+            if waiting.messages.iter().any(|pending| matches!(pending, Pending::Outbound(Message::Tell(..)))) {
+                interval = interval.min(timeout(*peer) * 2u32.saturating_pow(waiting.urgent_requests));
+                waiting.urgent_requests += 1;
+            }
+            waiting.request_at = now + interval;
             due.push(*peer);
         }
         due

@@ -2,6 +2,7 @@
 
 mod acks;
 mod catch_up;
+mod confirm;
 mod contacts;
 mod discovery;
 mod downtime;
@@ -461,6 +462,7 @@ impl Protocol for Kv {
         let expired_while_down = unverified.first().is_some_and(|hash| table.remaining(*hash) == 0);
         self.expiry = Expiry::new(unverified, expired_while_down);
         self.schedule = Schedule { epoch: (table.now, cx.now), last_tick: cx.now, ..Schedule::default() };
+        self.dissemination.unconfirmed.start_ids_at(process as u16);
         self.acks.start_ids_at(cx.rng.bits() as u32);
         if self.id() != 0 {
             self.on_downtime(downtime);
@@ -477,7 +479,8 @@ impl Protocol for Kv {
 
     fn on_message(&mut self, cx: &mut Context<'_, Self>, from: From, message: Message) {
         self.expire(cx);
-        if let Some(from) = self.tunnels.receive(cx, from, &message)
+        if let Some(message) = self.confirm(cx, from, message)
+            && let Some(from) = self.tunnels.receive(cx, from, &message)
             && let Some(message) = self.reassemble(cx, from, message)
         {
             self.dispatch(cx, from, message);

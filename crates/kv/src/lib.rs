@@ -35,6 +35,7 @@ mod origin;
 mod outbox;
 mod push;
 mod reassembly;
+mod receipts;
 mod refused;
 mod replicas;
 mod row;

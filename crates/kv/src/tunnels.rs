@@ -79,7 +79,7 @@ impl Tunnels {
         self.streams.iter().rfind(|(_, tunnel)| tunnel.peer == peer && tunnel.stage == Stage::Open).map(|(stream, _)| *stream)
     }
 
-    fn has_stream_to(&self, peer: PeerId) -> bool {
+    pub(crate) fn has_stream_to(&self, peer: PeerId) -> bool {
         self.streams.values().any(|tunnel| tunnel.peer == peer && tunnel.stage != Stage::Closing)
     }
 

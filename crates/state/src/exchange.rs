@@ -364,6 +364,7 @@ impl<S: Spread> State<S> {
     pub(crate) fn on_push(&mut self, cx: &mut Context<'_, Self>, from: Origin, delta: &Delta) {
         let mut gaps = Vec::new();
         self.apply_delta(cx, from, delta, true, &mut gaps);
+        self.confirm_push(from.peer, delta);
         self.request_missing(cx, from.path, gaps);
     }
 

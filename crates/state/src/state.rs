@@ -229,10 +229,18 @@ impl<S: Spread> State<S> {
         let (live, mut out) = (Sorted(self.detection.live()), Vec::new());
         let peers = self.liveness().peers(&live, cx.peers);
         let above = self.spread.news((node, above), from, self.me, peers, cx.rng, &mut out);
+        let successor = peers.next(self.me).filter(|successor| out.contains(successor));
+        self.push_to(cx, &out, node, above);
+        if let Some(successor) = successor {
+            self.expect_push(cx, successor, node, above);
+        }
+    }
+
+    pub(crate) fn push_to(&mut self, cx: &mut Context<'_, Self>, peers: &[PeerId], node: PeerId, above: u64) {
         let Some(delta) = self.table.delta(node, above, cx.now) else { return };
         let (deltas, _) = fit(vec![delta], 0, self.config.packet - 1, &self.config, cx.rng);
         for delta in deltas {
-            for peer in &out {
+            for peer in peers {
                 self.counters.relayed += 1;
                 cx.send(*peer, Message::News(delta.clone()));
             }

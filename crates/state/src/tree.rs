@@ -15,6 +15,7 @@
 //! ```
 
 mod batch;
+mod repeat;
 
 use crate::message::{Ack, Ack2, Message, Syn};
 use crate::spread::Spread;
@@ -56,6 +57,9 @@ pub(crate) struct Tree {
     attach_at: Option<Time>,
     flush_at: Option<Time>,
     check_at: Option<Time>,
+    /// The pushes to repeat, by the node that they describe, and when.
+    unconfirmed: BTreeMap<PeerId, repeat::Unconfirmed>,
+    repeat_at: Option<Time>,
     /// The earliest time of the next flush.
     next_flush: Time,
 }
@@ -151,11 +155,16 @@ impl<S: Spread> State<S> {
         if self.tree.check_at.take_if(|at| *at <= now).is_some() {
             self.check_links(cx);
         }
+        if self.tree.repeat_at.take_if(|at| *at <= now).is_some() {
+            self.repeat_pushes(cx);
+        }
         self.set_tree_timer(cx);
     }
 
     fn set_tree_timer(&self, cx: &mut Context<'_, Self>) {
-        if let Some(at) = [self.tree.attach_at, self.tree.flush_at, self.tree.check_at].into_iter().flatten().min() {
+        if let Some(at) =
+            [self.tree.attach_at, self.tree.flush_at, self.tree.check_at, self.tree.repeat_at].into_iter().flatten().min()
+        {
             cx.set(Timer::Round, at.since(cx.now));
         }
     }

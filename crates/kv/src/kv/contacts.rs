@@ -63,6 +63,11 @@ impl Contacts {
         self.peers.insert(peer);
     }
 
+    /// Returns the number of messages that wait for the handshake with `peer`.
+    pub(super) fn deferred_count(&self, peer: PeerId) -> usize {
+        self.deferred.count(peer)
+    }
+
     pub(super) fn drop_deferred(&mut self) {
         self.deferred = Deferred::default();
     }
@@ -121,6 +126,7 @@ impl Kv {
     pub(super) fn on_peer_gone(&mut self, cx: Cx<'_, '_>, peer: PeerId) {
         self.replicas.remove(peer);
         self.tunnels.remove(cx, peer);
+        self.dissemination.unconfirmed.forget_peer(peer);
         self.contacts.peers.remove(&peer);
         self.contacts.schedule_review(cx.now);
         self.release(cx, peer);
@@ -146,7 +152,7 @@ impl Kv {
     /// Sends a message to one of the [replicas](Kv::replicas), after a handshake if it is only presumed to be one.
     pub(super) fn send_to_replica(&mut self, cx: Cx<'_, '_>, peer: PeerId, message: Message) {
         if self.replicas.is_active(peer) {
-            self.tunnels.send(cx, peer, message);
+            self.send_to_active(cx, peer, message);
         } else {
             self.counters.dropped += u64::from(!self.contacts.deferred.add(peer, cx.now, Pending::Outbound(message)));
         }
@@ -174,7 +180,7 @@ impl Kv {
         for pending in self.contacts.deferred.take(peer) {
             match pending {
                 Pending::Inbound(from, message) => self.dispatch(cx, from, message),
-                Pending::Outbound(message) if self.replicas.is_active(peer) => self.tunnels.send(cx, peer, message),
+                Pending::Outbound(message) if self.replicas.is_active(peer) => self.send_to_active(cx, peer, message),
                 // The peer is no longer in the tree, so the updates go to the rest of its segment.
                 Pending::Outbound(Message::Tell(root, last, items)) => {
                     if let Some(segment) = Segment::between(peer.0.wrapping_sub(root.0), last.0.wrapping_sub(root.0)) {
@@ -192,7 +198,7 @@ impl Kv {
         if self.contacts.next_review.take_if(|at| *at <= cx.now).is_some() {
             self.review_contacts(cx);
         }
-        for peer in self.contacts.deferred.take_due(cx.now) {
+        for peer in self.contacts.deferred.take_due(cx.now, |peer| self.dissemination.unconfirmed.timeout(peer)) {
             self.send_handshake(cx, peer);
         }
         let may_need_more = self.needs_outlook() && self.contacts.peers.len() < cx.peers.len() as usize;

@@ -1,4 +1,5 @@
-//! Pushing updates down a broadcast tree: small ones in datagrams, large ones on streams.
+//! Pushing updates down a broadcast tree: small ones in datagrams, which children [confirm](super::confirm), and large ones on
+//! streams.
 //!
 //! Peers of wire revision 1 accept no such streams. They are skipped in the tree, and get large entries from an early run of
 //! anti-entropy.
@@ -9,6 +10,7 @@ use crate::message::{Message, REVISION, UPDATE_OVERHEAD};
 use crate::outbox::Outbox;
 use crate::push::{END, Push, PushStreams};
 use crate::reassembly::{Progress, Reassembly};
+use crate::receipts::{Arrivals, PIECE_OVERHEAD, Unconfirmed};
 use bruit_antientropy as antientropy;
 use bruit_kit::{Segment, Set, SpanningTree};
 use bruit_proto::{Duration, Origin, PeerId, Peers, Room, Sorted, StreamEvent, StreamId, Time, Wire};
@@ -26,6 +28,8 @@ pub(super) struct Dissemination {
     streams: PushStreams,
     reassembly: Reassembly,
     early_sync: EarlySync,
+    pub(super) unconfirmed: Unconfirmed,
+    pub(super) arrivals: Arrivals,
 }
 
 impl Dissemination {
@@ -35,7 +39,7 @@ impl Dissemination {
     }
 
     pub(super) fn next_send(&self) -> Option<Time> {
-        self.outbox.next_send()
+        self.outbox.next_send().into_iter().chain(self.unconfirmed.next_timeout()).min()
     }
 }
 
@@ -50,8 +54,13 @@ struct EarlySync {
 }
 
 impl Kv {
+    /// Returns the size of the largest update that fits in one piece.
+    pub(super) fn max_update_size(&self) -> usize {
+        self.config.repair.packet.min(antientropy::PIECE_SIZE / 4) - PIECE_OVERHEAD
+    }
+
     fn fits_in_packet(&self, item: &Item) -> bool {
-        item.size() + UPDATE_OVERHEAD <= self.config.repair.packet
+        item.size() + UPDATE_OVERHEAD <= self.max_update_size()
     }
 
     /// Returns the children of `holder` in a segment of the tree of `root`, each with its own segment.
@@ -76,14 +85,19 @@ impl Kv {
     fn push_below(&mut self, cx: Cx<'_, '_>, holder: PeerId, push: Push) {
         let mut children = self.children(push.root, push.segment, holder);
         while let Some((child, segment)) = children.pop() {
-            if cx.peers.supports(child, REVISION) {
-                self.counters.dropped += u64::from(!self.dissemination.streams.add(child, Push { segment, ..push }));
-                self.request_handshake(cx.now, child);
-            } else {
+            let push = Push { segment, ..push };
+            if !cx.peers.supports(child, REVISION) {
                 self.dissemination.early_sync.skipped.insert(child);
                 children.extend(self.children(push.root, segment, child));
+            } else if !self.send_in_pieces(cx, child, push) {
+                self.push_on_stream(cx, child, push);
             }
         }
+    }
+
+    pub(super) fn push_on_stream(&mut self, cx: Cx<'_, '_>, child: PeerId, push: Push) {
+        self.counters.dropped += u64::from(!self.dissemination.streams.add(child, push));
+        self.request_handshake(cx.now, child);
     }
 
     /// Stores a replica's updates and relays them to the segment from this node up to `last`.
@@ -152,6 +166,7 @@ impl Kv {
     }
 
     pub(super) fn send_updates(&mut self, cx: Cx<'_, '_>) {
+        self.repeat_updates(cx);
         for (child, push) in self.dissemination.streams.take_undeliverable(&self.replicas) {
             self.push_below(cx, child, push);
         }
@@ -159,7 +174,8 @@ impl Kv {
         if self.dissemination.outbox.next_send().is_none_or(|at| cx.now < at) {
             return;
         }
-        let (peers, packet) = (Sorted(self.replicas.all(self.id())), self.config.repair.packet);
+        let peers = Sorted(self.replicas.all(self.id()));
+        let packet = self.max_update_size();
         for (peer, message) in self.dissemination.outbox.take(cx.now, self.me, &peers, self.config.fan_out, packet) {
             if let Message::Tell(_, _, items) = &message {
                 self.counters.told += items.len() as u64;

@@ -343,3 +343,47 @@ fn a_young_cluster_keeps_its_values_when_a_younger_one_joins() {
         assert!((0..16).all(|i| is_established(cluster.kv(i)) && cluster.kv(i).lost().len() == usize::from(i >= 12)));
     }
 }
+
+#[test]
+fn lost_updates_are_repeated_within_a_few_round_trips() {
+    let mut cluster = Cluster::idle(64, 4);
+    cluster.world.set_links(world::lossy_udp(5));
+    for size in [100, 2000] {
+        let mut times: Vec<Duration> = (0..21)
+            .map(|writer| {
+                let key = format!("{size}/{writer}");
+                cluster.put(writer, &key, size, 1);
+                cluster.until(0..64, 500 * MS, has(&key))
+            })
+            .collect();
+        times.sort_unstable();
+        assert!(times[10] <= 80 * MS, "{times:?} for {size} bytes");
+    }
+}
+
+#[test]
+fn a_paused_relay_does_not_delay_its_subtree() {
+    let mut cluster = Cluster::idle(64, 5);
+    cluster.put(0, "first", 100, 1);
+    cluster.until(0..64, SECOND, has("first"));
+    for i in 32..64 {
+        cluster.world.pause(i, 5 * SECOND);
+    }
+    cluster.put(0, "second", 100, 1);
+    cluster.until(0..32, 400 * MS, has("second"));
+}
+
+#[test]
+fn lost_pushes_of_endpoint_state_are_repeated() {
+    let mut cluster = Cluster::idle(64, 6);
+    cluster.world.set_links(world::lossy_udp(5));
+    for round in 0..150 {
+        let writer = round % 64;
+        let value = round.to_string();
+        cluster.world.command(writer, |full, cx| full.in_also(cx, |state, cx| state.set(cx, "round", &value))).unwrap().unwrap();
+        let has_value =
+            |full: &Full| full.state().unwrap().get(bruit_sim::id(writer), "round").is_some_and(|it| *it.value == *value);
+        let took = world::until(&mut cluster.world, 5 * MS, 50 * MS, |world| (0..64).all(|i| has_value(world.protocol(i))));
+        assert!(took.is_some(), "round {round}");
+    }
+}

@@ -1,0 +1,111 @@
+//! Sends updates to a child in the broadcast tree, and repeats them until it has sent a [receipt](crate::receipts).
+
+use super::{Cx, Kv};
+use crate::item::Item;
+use crate::message::{Message, UPDATE_OVERHEAD};
+use crate::push::Push;
+use crate::receipts::{Arrival, Header, MAX_PIECES, Piece, REVISION, Retry, Sent, pieces};
+use bruit_antientropy as antientropy;
+use bruit_kit::{Segment, Set};
+use bruit_proto::{Origin, PeerId, Wire};
+
+/// The maximum number of messages that may wait for a child's handshake when an update of several pieces is added.
+const MAX_DEFERRED: usize = 8;
+
+impl Kv {
+    fn piece_count(&self, update_size: usize) -> usize {
+        update_size.div_ceil(self.max_update_size())
+    }
+
+    fn can_confirm(&self, cx: Cx<'_, '_>, child: PeerId, pieces: usize) -> bool {
+        cx.peers.supports(child, REVISION)
+            && pieces <= MAX_PIECES
+            && !self.tunnels.has_stream_to(child)
+            && self.dissemination.unconfirmed.has_room(child, pieces)
+    }
+
+    /// Sends an item that exceeds a packet in several datagrams, which is quicker than a stream, above all under packet loss.
+    /// Returns `false` if it needs a stream.
+    pub(super) fn send_in_pieces(&mut self, cx: Cx<'_, '_>, child: PeerId, push: Push) -> bool {
+        let Some(item) = self.table().get(push.version) else { return true };
+        let pieces = self.piece_count(item.size() + UPDATE_OVERHEAD);
+        let is_possible = self.can_confirm(cx, child, pieces) && self.contacts.deferred_count(child) < MAX_DEFERRED;
+        if is_possible {
+            self.counters.told += 1;
+            let last = PeerId(push.root.0.wrapping_add(push.segment.last()));
+            self.send_to_replica(cx, child, Message::Tell(push.root, last, vec![item]));
+        }
+        is_possible
+    }
+
+    /// Sends a message to an active replica. An update is repeated until it is confirmed, unless the window is full.
+    pub(super) fn send_to_active(&mut self, cx: Cx<'_, '_>, peer: PeerId, message: Message) {
+        let Message::Tell(root, last, items) = &message else { return self.tunnels.send(cx, peer, message) };
+        let size = message.size();
+        let versions = items.iter().map(Item::version).collect();
+        let sent = Sent { child: peer, root: *root, last: *last, versions, pieces: self.piece_count(size) };
+        if self.can_confirm(cx, peer, sent.pieces) {
+            let id = self.dissemination.unconfirmed.add(cx.now, sent);
+            self.transmit(cx, peer, id, &message);
+        } else if size <= self.config.repair.packet {
+            self.tunnels.send(cx, peer, message);
+        } else if let Some(segment) = Segment::between(peer.0.wrapping_sub(root.0), last.0.wrapping_sub(root.0)) {
+            for version in sent.versions {
+                self.push_on_stream(cx, peer, Push { root: sent.root, segment, version });
+            }
+        }
+    }
+
+    fn transmit(&self, cx: Cx<'_, '_>, child: PeerId, id: u16, update: &Message) {
+        for piece in pieces(update, id, cx.now, self.max_update_size()) {
+            cx.send(child, piece);
+        }
+    }
+
+    /// Repeats the updates whose receipts are overdue, without the versions that have been superseded since.
+    pub(super) fn repeat_updates(&mut self, cx: Cx<'_, '_>) {
+        if self.dissemination.unconfirmed.next_timeout().is_none_or(|at| cx.now < at) {
+            return;
+        }
+        for Retry { id, update, bypasses_child } in self.dissemination.unconfirmed.take_due(cx.now) {
+            let Sent { child, root, last, versions, .. } = update;
+            let items: Vec<Item> = versions.iter().filter_map(|version| self.table().get(*version)).collect();
+            if !items.is_empty() && self.replicas.is_active(child) {
+                self.transmit(cx, child, id, &Message::Tell(root, last, items));
+            }
+            let first = child.0.wrapping_sub(root.0).checked_add(1).filter(|_| bypasses_child);
+            if let Some(subtree) = first.and_then(|first| Segment::between(first, last.0.wrapping_sub(root.0))) {
+                for version in versions {
+                    self.publish(cx, root, subtree, version);
+                }
+            }
+        }
+    }
+
+    /// Consumes the pieces and receipts that arrive by datagram. Returns an update that a piece completes, or any other message.
+    pub(super) fn confirm(&mut self, cx: Cx<'_, '_>, from: Origin, message: Message) -> Option<Message> {
+        let (Message::Repair(antientropy::Message::Piece { at, size, bytes }), None) = (&message, from.path.stream()) else {
+            return Some(message);
+        };
+        let Some((header, part)) = Header::split(bytes) else { return Some(message) };
+        let Some(peer) = from.peer.filter(|peer| *peer != self.me && cx.peers.is_member(*peer)) else { return Some(message) };
+        if *size == 0 {
+            if self.replicas.is_active(peer) {
+                self.dissemination.unconfirmed.on_receipt(cx.now, peer, header);
+            }
+            return None;
+        }
+        let piece = Piece { from: peer, header, at: *at as usize, size: *size as usize, part };
+        let update = match self.dissemination.arrivals.add(cx.now, piece) {
+            Ok(Arrival::Incomplete) => return None,
+            Ok(Arrival::Duplicate) => None,
+            Ok(Arrival::Complete(update)) => Some(update),
+            Err(reason) => {
+                cx.reject(from, reason);
+                return None;
+            }
+        };
+        cx.send(peer, header.receipt());
+        update
+    }
+}

@@ -1,0 +1,311 @@
+//! Updates that a child in the broadcast tree confirms, so that its parent repeats a lost one within a few round trips.
+//!
+//! Peers of wire revision 3 send an update as up to [`MAX_PIECES`] datagrams. Each is a piece of the encoded update, whose bytes
+//! start with a [`Header`]. The child replies to a complete update with a *receipt*: a piece of size zero with only that header.
+
+use crate::item::KeyVersion;
+use crate::message::Message;
+use bruit_antientropy as antientropy;
+use bruit_proto::{Duration, PeerId, Reader, Time, Wire};
+use std::collections::{BTreeMap, VecDeque};
+
+/// The wire revision that adds receipts.
+pub(crate) const REVISION: u8 = 3;
+/// The bytes of a piece besides its part of the update: its tags, its offset and size, its length, and the header.
+pub(crate) const PIECE_OVERHEAD: usize = 3 + 8 + 2 + HEADER_SIZE;
+/// The maximum number of pieces. All must arrive in one attempt, which at 5 % loss succeeds four times out of five.
+pub(crate) const MAX_PIECES: usize = 4;
+const HEADER_SIZE: usize = 4;
+/// The maximum number of unconfirmed datagrams for one child: a third of what Linux's default socket buffer holds.
+const WINDOW: usize = 32;
+/// The maximum number of unconfirmed updates: a full window for each of 16 children.
+const MAX_UNCONFIRMED: usize = 16 * WINDOW;
+/// The number of transmissions, after which the update is left to anti-entropy.
+const MAX_ATTEMPTS: u32 = 6;
+/// The number of unconfirmed transmissions after which the parent serves the child's subtree itself.
+const BYPASS_AFTER: u32 = 3;
+/// The shortest wait for a receipt, which allows for scheduling delays on a LAN.
+const MIN_TIMEOUT: Duration = Duration::from_millis(10);
+/// A longer round trip is due to a pause rather than to distance.
+const MAX_ROUND_TRIP: Duration = Duration::from_secs(1);
+/// The number of incomplete updates, of 4 kB each with default packets, and of complete ones that a receiver remembers.
+const MAX_PARTIAL: usize = 64;
+const MAX_RECEIVED: usize = 256;
+/// How long a complete update is remembered. A sender takes longer to reuse an id.
+const RECEIVED_LIFETIME: Duration = Duration::from_secs(1);
+
+/// Identifies one transmission of an update.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Header {
+    id: u16,
+    /// The sender's clock in milliseconds, modulo 2^16. The receipt returns it, which measures the round trip.
+    sent: u16,
+}
+
+impl Header {
+    /// Splits the bytes of a piece into the header and the rest.
+    pub(crate) fn split(bytes: &[u8]) -> Option<(Header, &[u8])> {
+        let ([a, b, c, d], rest) = bytes.split_first_chunk::<HEADER_SIZE>()?;
+        Some((Header { id: u16::from_be_bytes([*a, *b]), sent: u16::from_be_bytes([*c, *d]) }, rest))
+    }
+
+    fn piece(self, at: usize, size: usize, part: &[u8]) -> Message {
+        let bytes = [&self.id.to_be_bytes(), &self.sent.to_be_bytes(), part].concat();
+        Message::Repair(antientropy::Message::Piece { at: at as u32, size: size as u32, bytes })
+    }
+
+    pub(crate) fn receipt(self) -> Message {
+        self.piece(0, 0, &[])
+    }
+}
+
+fn millis(now: Time) -> u16 {
+    (now.0 / 1000) as u16
+}
+
+/// Returns the pieces of one transmission of `update`, each with up to `length` bytes of it.
+pub(crate) fn pieces(update: &Message, id: u16, now: Time, length: usize) -> Vec<Message> {
+    let mut encoded = Vec::new();
+    update.encode(&mut encoded);
+    let header = Header { id, sent: millis(now) };
+    encoded.chunks(length).enumerate().map(|(index, part)| header.piece(index * length, encoded.len(), part)).collect()
+}
+
+/// An update that has been sent to a child. Its items stay in the table.
+#[derive(Clone, Debug)]
+pub(crate) struct Sent {
+    pub(crate) child: PeerId,
+    pub(crate) root: PeerId,
+    pub(crate) last: PeerId,
+    pub(crate) versions: Vec<KeyVersion>,
+    pub(crate) pieces: usize,
+}
+
+/// An update that is due to be sent again.
+#[derive(Debug)]
+pub(crate) struct Retry {
+    pub(crate) id: u16,
+    pub(crate) update: Sent,
+    /// Whether the child has now been silent for so long that its subtree needs the update from this node.
+    pub(crate) bypasses_child: bool,
+}
+
+#[derive(Debug)]
+struct Awaited {
+    update: Sent,
+    attempts: u32,
+    retry_at: Time,
+}
+
+/// The sending side: the updates that wait for a receipt.
+#[derive(Debug, Default)]
+pub(crate) struct Unconfirmed {
+    next_id: u16,
+    awaited: BTreeMap<u16, Awaited>,
+    /// The round trip to each replica that has sent a receipt, and the estimate for the others.
+    round_trips: BTreeMap<PeerId, Duration>,
+    round_trip: Duration,
+}
+
+impl Unconfirmed {
+    /// Sets the first id. It is random, so that a child does not take an update for one of the previous process.
+    pub(crate) fn start_ids_at(&mut self, id: u16) {
+        self.next_id = id;
+    }
+
+    /// Returns how long to wait for the first reply from `peer`.
+    pub(crate) fn timeout(&self, peer: PeerId) -> Duration {
+        MIN_TIMEOUT.max(*self.round_trips.get(&peer).unwrap_or(&self.round_trip) * 2)
+    }
+
+    pub(crate) fn has_room(&self, child: PeerId, pieces: usize) -> bool {
+        let updates = self.awaited.values().map(|awaited| &awaited.update);
+        let used: usize = updates.filter(|update| update.child == child).map(|update| update.pieces).sum();
+        self.awaited.len() < MAX_UNCONFIRMED && used + pieces <= WINDOW
+    }
+
+    /// Records the first transmission of an update, and returns its id.
+    pub(crate) fn add(&mut self, now: Time, update: Sent) -> u16 {
+        let id = self.next_id;
+        self.next_id = id.wrapping_add(1);
+        self.awaited.insert(id, Awaited { retry_at: now + self.timeout(update.child), attempts: 1, update });
+        id
+    }
+
+    pub(crate) fn on_receipt(&mut self, now: Time, peer: PeerId, header: Header) {
+        if self.awaited.get(&header.id).is_some_and(|awaited| awaited.update.child == peer) {
+            self.awaited.remove(&header.id);
+        }
+        let sample = Duration::from_millis(millis(now).wrapping_sub(header.sent).into());
+        if sample <= MAX_ROUND_TRIP {
+            for estimate in [self.round_trips.entry(peer).or_default(), &mut self.round_trip] {
+                *estimate = sample.max((*estimate + sample) / 2);
+            }
+        }
+    }
+
+    /// Returns the updates to send again now. The interval doubles with each attempt.
+    pub(crate) fn take_due(&mut self, now: Time) -> Vec<Retry> {
+        let mut due = Vec::new();
+        let mut all = std::mem::take(&mut self.awaited);
+        all.retain(|id, awaited| {
+            if awaited.retry_at <= now {
+                due.push(Retry { id: *id, update: awaited.update.clone(), bypasses_child: awaited.attempts == BYPASS_AFTER });
+                awaited.retry_at = now + self.timeout(awaited.update.child) * (1 << awaited.attempts);
+                awaited.attempts += 1;
+            }
+            awaited.attempts < MAX_ATTEMPTS
+        });
+        self.awaited = all;
+        due
+    }
+
+    pub(crate) fn next_timeout(&self) -> Option<Time> {
+        self.awaited.values().map(|awaited| awaited.retry_at).min()
+    }
+
+    pub(crate) fn forget_peer(&mut self, peer: PeerId) {
+        self.round_trips.remove(&peer);
+    }
+}
+
+/// A piece as it has arrived.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Piece<'a> {
+    pub(crate) from: PeerId,
+    pub(crate) header: Header,
+    pub(crate) at: usize,
+    pub(crate) size: usize,
+    pub(crate) part: &'a [u8],
+}
+
+/// The result of adding a piece.
+#[derive(Debug, PartialEq)]
+pub(crate) enum Arrival {
+    Incomplete,
+    /// The update has arrived before, so its receipt was lost or late.
+    Duplicate,
+    Complete(Message),
+}
+
+#[derive(Debug)]
+struct Partial {
+    from: PeerId,
+    header: Header,
+    parts: BTreeMap<usize, Vec<u8>>,
+}
+
+/// The receiving side: joins pieces, and recognises repeated updates, which must not flood the subtree again.
+#[derive(Debug, Default)]
+pub(crate) struct Arrivals {
+    partial: VecDeque<Partial>,
+    received: VecDeque<(PeerId, u16, Time)>,
+}
+
+impl Arrivals {
+    pub(crate) fn add(&mut self, now: Time, piece: Piece<'_>) -> Result<Arrival, &'static str> {
+        while self.received.front().is_some_and(|(.., at)| now.since(*at) > RECEIVED_LIFETIME) {
+            self.received.pop_front();
+        }
+        if self.received.iter().any(|(from, id, _)| (*from, *id) == (piece.from, piece.header.id)) {
+            return Ok(Arrival::Duplicate);
+        }
+        let Some(encoded) = self.join(piece)? else { return Ok(Arrival::Incomplete) };
+        let mut input = Reader::new(&encoded);
+        let update = Message::decode(&mut input).map_err(|malformed| malformed.0)?;
+        if !input.is_empty() || !matches!(update, Message::Tell(..)) {
+            return Err(MISFIT);
+        }
+        if self.received.len() == MAX_RECEIVED {
+            self.received.pop_front();
+        }
+        self.received.push_back((piece.from, piece.header.id, now));
+        Ok(Arrival::Complete(update))
+    }
+
+    /// Returns the encoded update if `piece` completes it. Pieces of different attempts do not mix, because a TTL counts down.
+    fn join(&mut self, Piece { from, header, at, size, part }: Piece<'_>) -> Result<Option<Vec<u8>>, &'static str> {
+        let index = self.partial.iter().position(|partial| (partial.from, partial.header) == (from, header));
+        let mut parts = index.and_then(|index| self.partial.remove(index)).map(|partial| partial.parts).unwrap_or_default();
+        parts.insert(at, part.to_vec());
+        let length: usize = parts.values().map(Vec::len).sum();
+        if length == size {
+            return Ok(Some(parts.into_values().flatten().collect()));
+        }
+        if length > size || parts.len() >= MAX_PIECES {
+            return Err(MISFIT);
+        }
+        if self.partial.len() == MAX_PARTIAL {
+            self.partial.pop_front();
+        }
+        self.partial.push_back(Partial { from, header, parts });
+        Ok(None)
+    }
+}
+
+const MISFIT: &str = "a piece that does not fit";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const CHILD: PeerId = PeerId(7);
+
+    fn at(ms: u64) -> Time {
+        Time(ms * 1000)
+    }
+
+    fn sent(pieces: usize) -> Sent {
+        Sent { child: CHILD, root: PeerId(1), last: PeerId(9), versions: Vec::new(), pieces }
+    }
+
+    fn receive(arrivals: &mut Arrivals, message: &Message) -> Result<Arrival, &'static str> {
+        let Message::Repair(antientropy::Message::Piece { at, size, bytes }) = message else { panic!("{message:?}") };
+        let (header, part) = Header::split(bytes).unwrap();
+        arrivals.add(Time::ZERO, Piece { from: CHILD, header, at: *at as usize, size: *size as usize, part })
+    }
+
+    #[test]
+    fn pieces_are_joined_in_any_order_and_only_once() {
+        let update = Message::Tell(PeerId(1), PeerId(2), Vec::new());
+        let pieces = pieces(&update, 5, at(1), 6);
+        let mut arrivals = Arrivals::default();
+        let results = [2, 0, 0, 1, 2].map(|index| receive(&mut arrivals, &pieces[index]).unwrap());
+        let expected =
+            [Arrival::Incomplete, Arrival::Incomplete, Arrival::Incomplete, Arrival::Complete(update), Arrival::Duplicate];
+        assert_eq!(results, expected);
+    }
+
+    #[test]
+    fn incomplete_updates_are_bounded() {
+        let update = Message::Tell(PeerId(1), PeerId(2), Vec::new());
+        let mut arrivals = Arrivals::default();
+        for id in 0..1000 {
+            assert_eq!(receive(&mut arrivals, &pieces(&update, id, at(1), 6)[0]), Ok(Arrival::Incomplete));
+        }
+        assert_eq!(arrivals.partial.len(), MAX_PARTIAL);
+        let too_many = pieces(&update, 1000, at(1), 1);
+        assert!(too_many.iter().take(MAX_PIECES).any(|piece| receive(&mut arrivals, piece).is_err()));
+    }
+
+    #[test]
+    fn silent_child_is_retried_with_backoff_and_bypassed_once() {
+        let mut unconfirmed = Unconfirmed::default();
+        unconfirmed.add(at(0), sent(1));
+        let mut retries = Vec::new();
+        while let Some(due) = unconfirmed.next_timeout() {
+            retries.extend(unconfirmed.take_due(due).iter().map(|retry| (due.0 / 1000, retry.bypasses_child)));
+        }
+        assert_eq!(retries, [(10, false), (30, false), (70, true), (150, false), (310, false)]);
+    }
+
+    #[test]
+    fn receipt_frees_the_window_and_measures_the_round_trip() {
+        let mut unconfirmed = Unconfirmed::default();
+        let id = unconfirmed.add(at(0), sent(WINDOW));
+        assert!(!unconfirmed.has_room(CHILD, 1) && unconfirmed.has_room(PeerId(8), 1));
+        unconfirmed.on_receipt(at(300), CHILD, Header { id, sent: 0 });
+        assert!(unconfirmed.has_room(CHILD, WINDOW));
+        assert_eq!([CHILD, PeerId(8)].map(|peer| unconfirmed.timeout(peer).as_millis()), [600, 600]);
+    }
+}
