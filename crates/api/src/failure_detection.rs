@@ -76,6 +76,9 @@ pub struct Suspicion {
     pub own_health: u8,
     /// The steps of the agent's own probe. Empty if a peer reported the suspicion.
     pub own_probe: Vec<ProbeStep>,
+    /// When the member's host accepted a TCP connection during the suspicion, as Unix time in milliseconds. That is the evidence for
+    /// a paused process, which stays suspect for `pause_tolerance`. Null if it accepted none.
+    pub accepted_at_ms: Option<u64>,
     /// The phi at the start of the suspicion.
     pub phi: Option<f64>,
     /// The outcome, or null while the member is still suspected.

@@ -69,8 +69,17 @@ impl Builder {
     }
 
     async fn assemble(self) -> Result<Starting, StartError> {
-        let Builder { driver, config, max_event_rate, marks_events, membership, seeds, bootstrap_expect, features: settings } =
-            self;
+        let Builder {
+            driver,
+            config,
+            max_event_rate,
+            marks_events,
+            membership,
+            seeds,
+            bootstrap_expect,
+            pause_tolerance,
+            features: settings,
+        } = self;
         config.events.check()?;
         if bootstrap_expect > 1 && membership == Membership::Partial {
             return Err(StartError::Partial("`bootstrap_expect`"));
@@ -98,6 +107,7 @@ impl Builder {
             let make = |local: &mut Local| {
                 let listener = Box::new(move |status| _ = status_sender.send_replace(status));
                 let full = base_stack(config, max_event_rate, membership, local).with_lifecycle(lifecycle, listener);
+                let full = full.with_pause_tolerance(pause_tolerance);
                 let full = if marks_events { full.with_event_marks() } else { full };
                 features.install(full, local, &mut extensions)
             };

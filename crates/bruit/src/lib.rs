@@ -145,7 +145,10 @@ pub use bruit_stacks::history::{Entry, EntryId, Operation};
 pub use bruit_stacks::state::{
     Config as StateConfig, Detector, Disagreement, Endpoint, Exchange, HeartbeatStats, Key, NotRemoved, Value,
 };
-pub use bruit_stacks::swim::{Member, ProbeAction, ProbeStep, Profile, Status, SuspicionOutcome, SuspicionRecord};
+pub use bruit_stacks::swim::{
+    DEFAULT_PAUSE_TOLERANCE, MAX_PAUSE_TOLERANCE, Member, ProbeAction, ProbeStep, Profile, Status, SuspicionOutcome,
+    SuspicionRecord,
+};
 pub use bruit_stacks::unicast::Undelivered;
 pub use bruit_stacks::{Core, CoreConfig, Full, Membership, Spread};
 pub use bruit_store::Damage;

@@ -126,6 +126,19 @@ impl Node {
         self.handle.inspect(move |full| full.swim().last_suspicion(peer).cloned()).await
     }
 
+    /// Returns when the host of the named member accepted a TCP connection during its [last suspicion](Node::last_suspicion).
+    /// That is the evidence for a [paused process](Builder::pause_tolerance). Returns `None` if it accepted none.
+    ///
+    /// # Errors
+    /// Returns [`Stopped`] if the node has stopped.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe.
+    pub async fn pause_evidence(&self, name: &str) -> Result<Option<Time>, Stopped> {
+        let peer = PeerId::named(name);
+        self.handle.inspect(move |full| full.swim().pause_evidence(peer)).await
+    }
+
     /// Broadcasts an event to all members, including this node. Each member delivers it once, as [`Event::Delivered`].
     ///
     /// This returns without waiting for delivery. A node that has just joined holds the event for up to a second, until its
@@ -352,7 +365,8 @@ impl Node {
     /// # Cancel safety
     /// The change may or may not have been applied.
     pub async fn set_encryption(&self, encrypt: Encrypt, keys: Option<KeyRing>) -> Result<(), CallError> {
-        self.handle.set_encryption(encrypt, keys).await
+        self.handle.set_encryption(encrypt, keys).await?;
+        Ok(self.handle.command(|full, cx| full.renew_connections(cx)).await?)
     }
 
     /// Returns a handle for injecting faults into this node, for testing.

@@ -186,6 +186,13 @@ impl Core {
         self
     }
 
+    /// Sets how long a paused member stays suspect. See [`Swim::set_pause_tolerance`].
+    #[must_use]
+    pub fn with_pause_tolerance(mut self, tolerance: std::time::Duration) -> Core {
+        self.swim.set_pause_tolerance(tolerance);
+        self
+    }
+
     /// Also emits the events that are not new to this node. See [`Events::with_marks`].
     #[must_use]
     pub fn with_event_marks(mut self) -> Core {

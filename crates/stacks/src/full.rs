@@ -58,6 +58,13 @@ impl Full {
         self
     }
 
+    /// Sets how long a paused member stays suspect. See [`Core::with_pause_tolerance`].
+    #[must_use]
+    pub fn with_pause_tolerance(mut self, tolerance: std::time::Duration) -> Full {
+        self.core = self.core.with_pause_tolerance(tolerance);
+        self
+    }
+
     /// Also emits the events that are not new to this node. See [`Core::with_event_marks`].
     #[must_use]
     pub fn with_event_marks(mut self) -> Full {

@@ -5,6 +5,7 @@ use crate::join::Join;
 use crate::leave::Leave;
 use crate::maintenance::Isolation;
 use crate::pacing::Pacing;
+use crate::pause_check::PauseChecks;
 use crate::persistence::Persistence;
 use crate::port_watch::PortWatch;
 use crate::probe::PingRelays;
@@ -20,6 +21,7 @@ pub(crate) struct ActiveState {
     pub(crate) broadcasts: BroadcastQueue,
     pub(crate) suspicions: Suspicions,
     pub(crate) port_watch: PortWatch,
+    pub(crate) pause_checks: PauseChecks,
     pub(crate) sync: SyncSessions,
     pub(crate) join: Join,
     pub(crate) admission: Admission,
@@ -40,6 +42,7 @@ bruit_kit::idle!(ActiveState {
     broadcasts: BroadcastQueue::FRESH,
     suspicions: Suspicions::FRESH,
     port_watch: PortWatch::FRESH,
+    pause_checks: PauseChecks::FRESH,
     sync: SyncSessions::FRESH,
     join: Join::FRESH,
     admission: Admission::FRESH,

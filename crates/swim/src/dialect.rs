@@ -15,6 +15,7 @@
 //! | slow round trips | lengthen all timeouts and intervals | have no effect |
 //! | last call before a suspicion expires | two pings that carry the suspicion; at most 8 per period | none |
 //! | a port that was open refuses connections | ends the suspicion early if no member reaches the suspect | has no effect |
+//! | a suspect's host accepts connections | extends the suspicion to 10 s | has no effect |
 //! | a refutation goes to | the accuser directly, and into gossip | gossip only |
 //! | updates are sent | at once to ring neighbours and random peers, then piggybacked | every 200 ms to 3 random peers |
 //! | anti-entropy | a digest on each ping and ack | a full exchange every 30 s x log2 n |

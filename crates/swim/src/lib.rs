@@ -13,6 +13,7 @@
 //!   suspicion expires, the suspect is pinged directly: the *last call* (`suspicion`).
 //! * **Early detection of killed processes.** A suspicion ends early if a port that was open refuses connections and no member
 //!   reaches the suspect (`port_watch`).
+//! * **Tolerance of pauses.** A member whose host accepts connections stays suspect for longer (`pause_check`).
 //! * **Direct refutation.** A suspect replies directly to its accuser. A member that is listed as dead or left and still sends
 //!   pings receives its own tombstone, so that it can refute it.
 //! * **Automatic partition healing**, however long the partition lasted. One dead member is pinged every two periods, and a
@@ -26,7 +27,7 @@
 //! |---|---|
 //! | `members`, `member` | the member table, and the precedence of statuses |
 //! | `updates`, `broadcast_queue` | applying and disseminating membership updates |
-//! | `probe`, `suspicion`, `port_watch`, `suspicion_log` | failure detection, and the evidence behind each suspicion |
+//! | `probe`, `suspicion`, `port_watch`, `pause_check`, `suspicion_log` | failure detection, and the evidence behind each suspicion |
 //! | `verdict` | checking the deaths that other members declare |
 //! | `sync`, `join`, `admission` | stream sessions: delta sync and both sides of a join |
 //! | `leave` | graceful and forced leave |
@@ -56,6 +57,7 @@ mod message;
 mod notation;
 mod pacing;
 mod partial_view;
+mod pause_check;
 mod persistence;
 mod port_watch;
 mod probe;
@@ -77,6 +79,7 @@ pub use deprecated::*;
 pub use member::{Member, Status, supersedes};
 pub use members::SharedView;
 pub use message::{MAX_ACCUSERS, MAX_DEPTH, MAX_FINGERPRINTS, Message, Update};
+pub use pause_check::{DEFAULT_PAUSE_TOLERANCE, MAX_PAUSE_TOLERANCE};
 pub use reachability::Unreachable;
 pub use suspicion::suspicion_timeout;
 pub use suspicion_log::{ProbeAction, ProbeStep, SuspicionEnd, SuspicionOutcome, SuspicionRecord};
@@ -438,6 +441,7 @@ impl Protocol for Swim {
     fn on_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, event: StreamEvent) {
         self.probe_stream(cx, stream, event);
         self.port_stream(cx, stream, event);
+        self.pause_stream(cx, stream, event);
         self.join_stream(cx, stream, event);
         self.sync_stream(cx, stream, event);
         self.leave_stream(cx, stream, event);

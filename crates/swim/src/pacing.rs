@@ -29,6 +29,8 @@ const SAMPLE_LIFETIME: u32 = 60;
 const MAX_LAST_CALLS: u32 = 8;
 /// The maximum number of pings per period that check other members' verdicts. They are needed only when a partition heals.
 const MAX_VERDICT_CHECKS: u32 = 32;
+/// The maximum number of connections per period that check whether a suspect is paused.
+const MAX_PAUSE_CHECKS: u32 = 32;
 
 /// The round-trip estimate and the limits that follow from it.
 pub(crate) struct Pacing {
@@ -45,6 +47,8 @@ pub(crate) struct Pacing {
     last_calls: (Time, u32),
     /// The same for the pings that check verdicts.
     verdict_checks: (Time, u32),
+    /// The same for the connections that check for a pause.
+    pause_checks: (Time, u32),
     /// No delta sync begins before this time.
     next_delta: Time,
 }
@@ -57,6 +61,7 @@ bruit_kit::idle!(Pacing {
     far: (Duration::ZERO, Time::ZERO),
     last_calls: (Time::ZERO, 0),
     verdict_checks: (Time::ZERO, 0),
+    pause_checks: (Time::ZERO, 0),
     next_delta: Time::ZERO,
 });
 
@@ -215,6 +220,12 @@ impl Swim {
     pub(crate) fn admit_verdict_check(&mut self, now: Time) -> bool {
         let window = self.paced(self.config.probe_every);
         count_in_window(&mut self.active.pacing.verdict_checks, now, window) <= MAX_VERDICT_CHECKS
+    }
+
+    /// Counts a connection that checks for a pause, and returns whether it is within the limit for the current period.
+    pub(crate) fn admit_pause_check(&mut self, now: Time) -> bool {
+        let window = self.paced(self.config.probe_every);
+        count_in_window(&mut self.active.pacing.pause_checks, now, window) <= MAX_PAUSE_CHECKS
     }
 
     /// Returns whether a delta sync may begin now. Always `true` on a healthy network.

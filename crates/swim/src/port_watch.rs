@@ -4,7 +4,7 @@
 //!
 //! * **The port was open before.** Each node connects to its successor on the ring of ids once, and again every few minutes. If
 //!   that member is suspected, the node connects again. A paused process still accepts the connection, and a silent host does
-//!   not answer. In both cases the suspicion runs its full time.
+//!   not answer. In both cases the suspicion does not end early.
 //! * **The local node can connect elsewhere.** After a refusal it connects to its predecessor.
 //! * **No member reaches the suspect.** Every member is asked to ping it twice, and each must nack. These pings replace the last
 //!   calls that all members would send later, so a suspect that is reachable on any path still refutes.

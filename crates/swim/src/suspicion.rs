@@ -1,5 +1,6 @@
 use crate::member::{Status, is_far_ahead, supersedes};
 use crate::message::MAX_ACCUSERS;
+use crate::pause_check::Host;
 use crate::suspicion_log::SuspicionLog;
 use crate::verdict::PendingVerdict;
 use crate::{Config, Event, Swim, Timer, Update, earlier};
@@ -24,6 +25,9 @@ pub(crate) struct Suspicion {
     verdict: Option<PendingVerdict>,
     /// The number of last calls made so far.
     last_calls: u32,
+    pub(crate) host: Host,
+    /// The number of times that a check for a pause has been due.
+    pub(crate) pause_checks: u32,
 }
 
 /// The number of last calls: direct pings sent one probe timeout, and half a probe timeout, before a suspicion expires.
@@ -44,6 +48,12 @@ impl Suspicions {
     pub(crate) fn note_ping(&mut self, peer: PeerId, now: Time) {
         if let Some(suspicion) = self.by_peer.get_mut(&peer) {
             suspicion.pinged.get_or_insert(now);
+        }
+    }
+
+    pub(crate) fn set_host(&mut self, peer: PeerId, host: Host) {
+        if let Some(suspicion) = self.by_peer.get_mut(&peer) {
+            suspicion.host = host;
         }
     }
 
@@ -79,6 +89,9 @@ impl Suspicions {
             suspicion.pinged = suspicion.pinged.map(|at| at + lost);
             if let Some(verdict) = &mut suspicion.verdict {
                 verdict.at = verdict.at + lost;
+            }
+            if let Host::Accepting(until) = &mut suspicion.host {
+                *until = *until + lost;
             }
         }
     }
@@ -156,8 +169,16 @@ impl Swim {
                 cx.set_peer_record(peer, Some(&record));
                 cx.notify(Event::Peer { peer, change: Change::Up });
             }
-            let suspicion =
-                Suspicion { incarnation, accusers: vec![], since: cx.now, pinged: None, verdict: None, last_calls: 0 };
+            let suspicion = Suspicion {
+                incarnation,
+                accusers: vec![],
+                since: cx.now,
+                pinged: None,
+                verdict: None,
+                last_calls: 0,
+                host: Host::Unknown,
+                pause_checks: 0,
+            };
             self.active.suspicions.by_peer.insert(peer, suspicion);
             self.active.suspicions.log.open(peer, incarnation, cx.now, from, self.health.score());
             self.active.counters.suspicions += 1;
@@ -191,7 +212,8 @@ impl Swim {
     fn ends_at(&self, suspicion: &Suspicion) -> Time {
         let confirmations = suspicion.accusers.len().saturating_sub(1) as u32;
         let end = suspicion.since + self.paced(suspicion_timeout(&self.config, self.members.count(), confirmations));
-        suspicion.verdict.map_or(end, |verdict| end.min(verdict.at))
+        let end = suspicion.verdict.map_or(end, |verdict| end.min(verdict.at));
+        if let Host::Accepting(until) = suspicion.host { end.max(until) } else { end }
     }
 
     /// Returns the time of the suspicion's next last call, or else of its expiry.
@@ -204,19 +226,31 @@ impl Swim {
     }
 
     pub(crate) fn schedule_suspicion_timer(&mut self, cx: &mut Context<'_, Self>) {
+        self.end_pause_checks(cx);
         if mutant("suspicion timer never set") {
             return;
         }
-        let next = self.active.suspicions.by_peer.values().fold(None, |next, s| earlier(next, Some(self.next_deadline(s))));
+        let suspicions = self.active.suspicions.by_peer.values();
+        let next = suspicions.filter_map(|s| earlier(self.next_pause_check(s), Some(self.next_deadline(s)))).min();
         match earlier(next, self.confirmation_deadline()) {
             Some(at) => cx.set(Timer::Suspicion, at.since(cx.now)),
             None => cx.cancel(Timer::Suspicion),
         }
     }
 
+    fn run_pause_checks(&mut self, cx: &mut Context<'_, Self>) {
+        let is_due = |suspicion| self.next_pause_check(suspicion).is_some_and(|at| at <= cx.now);
+        let due: Vec<PeerId> = self.active.suspicions.by_peer.iter().filter(|(_, s)| is_due(s)).map(|(p, _)| *p).collect();
+        for peer in due {
+            self.active.suspicions.by_peer.get_mut(&peer).expect("a due suspicion exists").pause_checks += 1;
+            self.check_pause(cx, peer);
+        }
+    }
+
     /// Sends the last calls that are due and declares the members of expired suspicions dead (SWIM section 4.2).
     pub(crate) fn end_suspicions(&mut self, cx: &mut Context<'_, Self>) {
         self.advance_confirmation(cx);
+        self.run_pause_checks(cx);
         let due = self.active.suspicions.by_peer.iter().filter(|(_, s)| self.next_deadline(s) <= cx.now).map(|(p, _)| *p);
         let due: Vec<PeerId> = due.take(MAX_EXPIRED_PER_TURN).collect();
         for peer in due {

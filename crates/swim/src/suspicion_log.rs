@@ -80,27 +80,41 @@ pub enum SuspicionOutcome {
 }
 
 /// The latest [`SuspicionRecord`] of each member, oldest first.
-pub(crate) struct SuspicionLog(VecDeque<SuspicionRecord>);
+pub(crate) struct SuspicionLog(VecDeque<Entry>);
+
+struct Entry {
+    record: SuspicionRecord,
+    /// When the member's host accepted a connection during the suspicion.
+    accepted: Option<Time>,
+}
 
 impl SuspicionLog {
     pub(crate) const NONE: SuspicionLog = SuspicionLog(VecDeque::new());
 
     pub(crate) fn get(&self, peer: PeerId) -> Option<&SuspicionRecord> {
-        self.0.iter().find(|record| record.peer == peer)
+        self.0.iter().map(|entry| &entry.record).find(|record| record.peer == peer)
     }
 
     fn get_mut(&mut self, peer: PeerId) -> Option<&mut SuspicionRecord> {
-        self.0.iter_mut().find(|record| record.peer == peer)
+        self.0.iter_mut().map(|entry| &mut entry.record).find(|record| record.peer == peer)
+    }
+
+    /// Records that the host of `peer` has accepted a connection.
+    pub(crate) fn accepted(&mut self, peer: PeerId, now: Time) {
+        if let Some(entry) = self.0.iter_mut().find(|entry| entry.record.peer == peer) {
+            entry.accepted.get_or_insert(now);
+        }
     }
 
     /// Starts a new record for `peer`, replacing its previous one.
     pub(crate) fn open(&mut self, peer: PeerId, incarnation: u64, now: Time, from: Option<PeerId>, health: u8) {
-        self.0.retain(|record| record.peer != peer);
+        self.0.retain(|entry| entry.record.peer != peer);
         if self.0.len() == MAX_RECORDS {
             self.0.pop_front();
         }
         let (accusers, probe, end) = (Vec::new(), Vec::new(), None);
-        self.0.push_back(SuspicionRecord { peer, incarnation, since: now, from, accusers, health, probe, end });
+        let record = SuspicionRecord { peer, incarnation, since: now, from, accusers, health, probe, end };
+        self.0.push_back(Entry { record, accepted: None });
     }
 
     /// Adds an accuser to the record of `peer`.
@@ -143,6 +157,12 @@ impl Swim {
     /// Returns the last suspicion of `peer`, or its death or leave if it was not suspected. Only the 64 latest are retained.
     pub fn last_suspicion(&self, peer: PeerId) -> Option<&SuspicionRecord> {
         self.active.suspicions.log.get(peer)
+    }
+
+    /// Returns when the host of `peer` accepted a TCP connection during its [last suspicion](Swim::last_suspicion), which is the
+    /// evidence for a paused process. Returns `None` if it accepted none.
+    pub fn pause_evidence(&self, peer: PeerId) -> Option<Time> {
+        self.active.suspicions.log.0.iter().find(|entry| entry.record.peer == peer)?.accepted
     }
 }
 

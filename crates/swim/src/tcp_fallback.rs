@@ -60,7 +60,7 @@ impl Swim {
         self.active.tcp_fallback.watched.iter().filter(is_established).map(|(peer, _)| *peer).collect()
     }
 
-    fn catches_up_over_tcp(&self) -> bool {
+    pub(crate) fn catches_up_over_tcp(&self) -> bool {
         self.native() && !mutant("no catch-up over TCP")
     }
 
@@ -139,11 +139,10 @@ impl Swim {
         if !self.catches_up_over_tcp() || !(is_watched || self.active.reachability.lacks_datagram_acks()) {
             return;
         }
-        let Some(accusation) = self.active.suspicions.as_update(peer) else { return };
-        let stream = cx.open(peer, Class::Ask, self.paced(IDLE_TIMEOUT));
-        cx.label(stream, "probe over TCP");
-        _ = cx.write(stream, Message::Update(accusation));
-        _ = cx.write(stream, Message::Ping { seq: self.next_seq(), digest: self.members.digest() });
-        cx.close(stream);
+        if self.active.suspicions.get(peer).is_some() {
+            let stream = cx.open(peer, Class::Ask, self.paced(IDLE_TIMEOUT));
+            cx.label(stream, "probe over TCP");
+            self.accuse_over_tcp(cx, stream, peer);
+        }
     }
 }

@@ -5,6 +5,7 @@
 //! already so when the verdict arrives, because every node makes its own last calls. Otherwise the verdict counts as an
 //! accusation, and the member is pinged at once.
 
+use crate::pause_check::Host;
 use crate::{Status, Swim, Update};
 use bruit_proto::{Context, Origin, PeerId, Time, mutant};
 
@@ -35,7 +36,8 @@ impl Swim {
         let is_confirmed = suspicion.is_some_and(|suspicion| {
             suspicion.pinged.is_some_and(|at| at + timeout / 2 <= cx.now) || (is_credible && suspicion.since + timeout <= cx.now)
         });
-        if is_confirmed {
+        let is_paused = suspicion.is_some_and(|suspicion| matches!(suspicion.host, Host::Accepting(until) if cx.now < until));
+        if is_confirmed && !is_paused {
             return self.accept_verdict(cx, peer, incarnation, verdict);
         }
         self.accuse(cx, peer, incarnation, &[by], from.peer);
@@ -43,6 +45,7 @@ impl Swim {
             Some(at) => verdict.at = at + timeout / 2,
             None if self.admit_verdict_check(cx.now) => {
                 self.last_call(cx, peer);
+                self.check_pause(cx, peer);
                 verdict.at = cx.now + timeout;
             }
             None => verdict.at = cx.now + timeout,

@@ -7,10 +7,11 @@ use crate::runtime::driver::Driver;
 use crate::runtime::encrypt::Encrypt;
 use bruit_node::KeyRing;
 use bruit_stacks::events::MaxRate;
-use bruit_stacks::swim::Profile;
+use bruit_stacks::swim::{DEFAULT_PAUSE_TOLERANCE, Profile};
 use bruit_stacks::{CoreConfig, Membership};
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::time::Duration;
 
 /// Configures and starts a [`Node`]. Created by [`Node::bind`].
 #[derive(Clone, Debug)]
@@ -23,6 +24,7 @@ pub struct Builder {
     pub(crate) membership: Membership,
     pub(crate) seeds: Vec<String>,
     pub(crate) bootstrap_expect: u32,
+    pub(crate) pause_tolerance: Duration,
     pub(crate) features: FeatureSettings,
 }
 
@@ -36,6 +38,7 @@ impl Builder {
             membership: Membership::Full,
             seeds: Vec::new(),
             bootstrap_expect: 0,
+            pause_tolerance: DEFAULT_PAUSE_TOLERANCE,
             features: FeatureSettings::default(),
         }
     }
@@ -76,6 +79,16 @@ impl Builder {
     pub fn profile(mut self, profile: Profile) -> Builder {
         let CoreConfig { swim, events, .. } = CoreConfig::of(profile);
         (self.config.swim, self.config.events.quiet) = (swim, events.quiet);
+        self
+    }
+
+    /// Sets how long a member stays suspect if its process is paused or its runtime is blocked, which its host shows by still
+    /// accepting TCP connections. The default is 10 s, and values above [`MAX_PAUSE_TOLERANCE`](crate::MAX_PAUSE_TOLERANCE) count
+    /// as that. Use the same value on all nodes.
+    ///
+    /// This does not delay the detection of a killed process or a lost host. It applies to full membership with up to 1,000 members.
+    pub fn pause_tolerance(mut self, tolerance: Duration) -> Builder {
+        self.pause_tolerance = tolerance;
         self
     }
 

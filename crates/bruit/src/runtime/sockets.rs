@@ -15,8 +15,9 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket};
 const PORT_TRIES: u32 = 32;
 /// The requested size, which the kernel caps silently: 1,000 packets of 1,200 bytes and their bookkeeping.
 const RECEIVE_BUFFER: usize = 2 << 20;
-/// Connections that the kernel queues until they are accepted.
-const BACKLOG: u32 = 256;
+/// Connections that the kernel queues until they are accepted: one from each of 1,000 members while this process is paused,
+/// and as many again for probes and retries.
+const BACKLOG: u32 = 2_048;
 
 /// UDP and TCP on one port. Bound to `[::]` it serves both families.
 #[derive(Debug)]
@@ -30,6 +31,22 @@ pub(crate) struct Sockets {
 }
 
 impl Sockets {
+    /// Makes the kernel ignore or answer attempts to connect. A host that answers them looks paused rather than cut off.
+    #[cfg(target_os = "linux")]
+    pub(crate) fn set_listening(&self, is_listening: bool) {
+        /// The BPF instruction `ret`. With zero it drops the packet.
+        const RETURN: u16 = 0x06;
+        let socket = socket2::SockRef::from(&self.tcp);
+        _ = if is_listening {
+            socket.detach_filter()
+        } else {
+            socket.attach_filter(&[socket2::SockFilter::new(RETURN, 0, 0, 0)])
+        };
+    }
+
+    #[cfg(not(target_os = "linux"))]
+    pub(crate) fn set_listening(&self, _: bool) {}
+
     /// Binds the first of the addresses that `address` resolves to and that can be bound.
     pub(crate) async fn bind(address: &str) -> std::result::Result<Sockets, StartError> {
         let mut last = None;

@@ -288,6 +288,7 @@ impl<P: Stack, E: SubscriberEvent> Task<P, E> {
             ControlMessage::SetPacketLoss(ppm) => self.faults.loss_ppm = ppm,
             ControlMessage::Partition(partition) => {
                 self.faults.partition = partition;
+                self.sockets.set_listening(self.faults.accepts_connections());
                 self.reset_partitioned_streams();
             }
             ControlMessage::Pause { .. } => unreachable!("`run` handles a pause itself"),

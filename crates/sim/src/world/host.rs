@@ -100,9 +100,16 @@ where
         self.writing.clear();
         self.written_at = 0;
         (self.paused, self.wake, self.held_packets) = (None, None, 0);
-        self.held.clear();
+        let held = std::mem::take(&mut self.held);
+        let is_host_up = shared.network.hosts[self.me as usize] == HostStatus::Down;
         let (mut net, streams) = self.net(at, shared);
         streams.end(&mut net);
+        // The connections that the kernel has accepted for a paused process are reset too.
+        for entry in held.iter().filter(|_| is_host_up) {
+            if let Input::Segment(end, Segment::Syn) = entry.item {
+                refuse(&mut net, entry.from, end, &Segment::Syn);
+            }
+        }
     }
 
     /// Ends the process after its pending writes, and returns its node.

@@ -12,6 +12,7 @@ mod join_traffic;
 mod kv_traffic;
 mod partial_aggregation;
 mod partial_membership;
+mod pauses;
 mod publication;
 mod queries;
 mod service_world;

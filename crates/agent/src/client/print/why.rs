@@ -25,6 +25,10 @@ fn lines(why: &Explanation) -> Vec<String> {
             let entry = if i == 0 { "raised the suspicion" } else { "confirmed it" };
             lines.push(format!("  {:<9} {} {entry}", offset(accuser.at_ms, case.at_ms), sanitize(&accuser.node)));
         }
+        if let Some(at) = case.accepted_at_ms {
+            let entry = "its host accepted a TCP connection, so the process may only be paused (see pause_tolerance)";
+            lines.push(format!("  {:<9} {entry}", offset(at, case.at_ms)));
+        }
         lines.extend(probe(&case.own_probe, case.at_ms));
         lines.push(format!("local health score at the time: {} (0 is healthy, 7 the worst){}", case.own_health, phi(why, case)));
     }
@@ -112,7 +116,7 @@ mod tests {
         let case = json!({
             "at_ms": 100_000, "incarnation": 2, "heard_from": null, "own_health": 0, "phi": 1.5,
             "accusers": [{ "node": "a", "at_ms": 100_000 }, { "node": "b", "at_ms": 100_400 }],
-            "own_probe": probe,
+            "own_probe": probe, "accepted_at_ms": 101_330,
             "end": { "at_ms": 101_630, "how": "dead", "heard_from": null },
         });
         let output = lines_of(json!({ "node": "c", "status": "dead", "since_ms": 3500, "phi": 9.25, "case": case }));
@@ -121,6 +125,7 @@ mod tests {
             "suspected 1970-01-01T00:01:40Z in incarnation 2: detected locally",
             "  +0 ms     a raised the suspicion",
             "  +400 ms   b confirmed it",
+            "  +1330 ms  its host accepted a TCP connection, so the process may only be paused (see pause_tolerance)",
             "local probe, before the suspicion:",
             "  -1000 ms  direct ping",
             "  -800 ms   direct ping; indirect ping via b, d; TCP ping",

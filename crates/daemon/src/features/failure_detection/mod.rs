@@ -2,6 +2,7 @@
 
 mod metrics;
 mod ping;
+mod settings;
 mod why;
 
 use super::Feature;
@@ -9,9 +10,12 @@ use crate::agent::Agent;
 use crate::api::Rule::ReadsLiveView;
 use axum::routing;
 use bruit_http::Routes;
+use settings::PauseTolerance;
 use std::sync::Arc;
 
 pub(super) const FEATURE: Feature = Feature {
+    settings: settings::SETTINGS,
+    configure: |node, settings, _| node.pause_tolerance(settings.get::<PauseTolerance>().0),
     routes,
     paths: &[("/v1/members/*/ping", &[ReadsLiveView])],
     metrics: |page, agent| Box::pin(metrics::write(page, agent)),

@@ -26,12 +26,13 @@ pub(super) async fn why(State(agent): State<Arc<Agent>>, Path(name): Path<String
         .as_ref()
         .and_then(|case| recorded.filter(|recorded| recorded.at == case.since))
         .map(|recorded| rounded(recorded.phi));
+    let accepted_at_ms = node.pause_evidence(&name).await?.map(|at| clock.unix_ms(at));
     Ok(Json(Explanation {
         node: name,
         status: member.as_ref().map(|m| bruit_observer::status(m.status)),
         since_ms: member.as_ref().map(|m| node.now().since(m.since).as_millis() as u64),
         phi: pulse.map(|pulse| rounded(pulse.phi)),
-        case: case.map(|case| suspicion(&case, phi, &names, clock)),
+        case: case.map(|case| Suspicion { accepted_at_ms, ..suspicion(&case, phi, &names, clock) }),
     }))
 }
 
@@ -77,6 +78,7 @@ fn suspicion(case: &SuspicionRecord, phi: Option<f64>, names: &Names, clock: Clo
         accusers: case.accusers.iter().map(|(by, at)| Accuser { node: name(by), at_ms: clock.unix_ms(*at) }).collect(),
         own_health: case.health,
         own_probe: case.probe.iter().map(step).collect(),
+        accepted_at_ms: None,
         phi,
         end,
     }

@@ -1,8 +1,8 @@
 use super::{Outcome, Result, Stage, paused_node, scene};
 
 scene!(
-    "pause", 12 s,
-    "a paused node is indistinguishable from a crashed one, and is declared dead",
+    "pause", 20 s,
+    "a paused node still accepts connections, so it stays suspect for ten seconds before it is declared dead",
     until "the node is dead in every view",
     play
 );
