@@ -11,6 +11,7 @@ use bruit_kv::Mutation;
 use bruit_proto::Rng;
 use bruit_sim::{Links, World};
 use bruit_stacks::Full;
+use bruit_stacks::service::{Service, Status};
 use std::time::Duration;
 
 /// The number of steps in a trial.
@@ -63,10 +64,12 @@ fn trial(options: &Options, seed: u64, progress: &dyn Fn(&'static str)) -> Sampl
     for size in &options.values {
         trial.repeat(&format!("value_{size}"), &|trial| trial.value(*size, idle));
     }
+    trial.repeat("service_health", &|trial| trial.service_health(idle));
     progress("failures");
     trial.fail("killed_process_ms", World::kill);
     trial.fail("silent_host_ms", World::unplug);
     trial.sample.record("false_deaths", trial.agents.false_deaths.into());
+    trial.pause();
     trial.sample
 }
 
@@ -124,6 +127,7 @@ impl Trial {
         let runs: Vec<_> = (0..REPETITIONS).map(|_| step(self)).collect();
         let median = |spread: Spread| spread.median.unwrap_or(f64::INFINITY);
         self.sample.record(&format!("{name}_ms"), median(Spread::of(runs.iter().map(|(took, _)| milliseconds(*took)))));
+        self.sample.record(&format!("{name}_worst_ms"), runs.iter().map(|(took, _)| milliseconds(*took)).fold(0.0, f64::max));
         self.sample.record(&format!("{name}_bytes"), median(Spread::of(runs.iter().map(|(_, cost)| cost.bytes))));
     }
 
@@ -168,6 +172,34 @@ impl Trial {
         let has_value = |agents: &Agents, node| agents.kv(node).table().row(&key).is_some();
         let took = outcome.and_then(Result::ok).and_then(|_| self.agents.until(TIMEOUT, &has_value));
         (took, self.agents.drain(mark, idle))
+    }
+
+    /// Registers a healthy instance, and measures the time until its failure is in every node's catalog.
+    fn service_health(&mut self, idle: Cost) -> (Option<Duration>, Cost) {
+        let node = self.random_node();
+        let name = format!("web-{}", self.rng.below(1 << 20));
+        let mut change = |status| {
+            let mark = self.agents.mark();
+            let service = Service::new(&name, 80).expect("the service is valid").with_status(status);
+            let outcome = self.agents.world.command(node, |full, cx| full.register_service(cx, &service));
+            let has_status = |agents: &Agents, node| {
+                let catalog = agents.world.protocol(node).catalog();
+                catalog.is_ok_and(|catalog| catalog.instances(&name).iter().any(|instance| instance.status() == status))
+            };
+            let took = outcome.ok().and_then(|()| self.agents.until(TIMEOUT, &has_status));
+            (took, self.agents.drain(mark, idle))
+        };
+        change(Status::Passing);
+        change(Status::Failing)
+    }
+
+    /// Pauses a random node, and records the time until the first other node declares it dead.
+    fn pause(&mut self) {
+        let victim = self.random_node();
+        let before = self.agents.false_deaths;
+        self.agents.world.pause(victim, TIMEOUT);
+        let took = self.agents.until(TIMEOUT, &|agents, _| agents.false_deaths > before);
+        self.sample.record("survived_pause_ms", milliseconds(took));
     }
 
     /// Stops a random node with `end`, and records the time until all others have declared it dead.

@@ -28,6 +28,11 @@ impl Peer {
         Peer::at(name, program, version_argument).map(Some)
     }
 
+    /// Returns a library that is part of this program.
+    pub(super) fn built_in(name: &'static str, version: &str) -> Peer {
+        Peer { name, program: PathBuf::new(), version: version.into() }
+    }
+
     /// Asks `program` for its version.
     pub(super) fn at(name: &'static str, program: PathBuf, version_argument: &str) -> Result<Peer> {
         let out = Command::new(&program).arg(version_argument).output();

@@ -65,6 +65,12 @@ impl Processes {
         self.all[index].child.signal(signal)
     }
 
+    /// Returns the mean resident set size of the processes, in MiB.
+    pub(super) fn mean_resident_mib(&self) -> Result<f64> {
+        let total = self.all.iter().map(|each| Ok(process::memory_mib(each.child.id())?.0)).sum::<Result<f64>>()?;
+        Ok(total / self.len() as f64)
+    }
+
     /// Returns the total CPU time of the processes.
     pub(super) fn cpu(&self) -> Result<Duration> {
         self.all.iter().map(|each| process::cpu_of(each.child.id())).sum()

@@ -1,7 +1,9 @@
-//! `bruit bench requests`: compares replicated writes with etcd's, and request forwarding with nginx's.
+//! `bruit bench requests`: compares replicated writes with etcd's, request forwarding with nginx's, and the library's requests with
+//! hyper's.
 //!
-//! All servers are processes on loopback, and receive HTTP/1.1 requests on persistent connections from the same client code.
+//! The servers of the first two are processes on loopback, and receive HTTP/1.1 requests on persistent connections from the same client code.
 
+mod library;
 mod servers;
 
 use super::child::interruptible;
@@ -32,14 +34,21 @@ const LARGE_RESPONSE_SIZE: usize = 1 << 20;
 pub(crate) fn requests(options: &RequestsOptions, format: Format) -> Result<ExitCode> {
     let mut puts = Comparison::with(Peer::find("etcd", "etcd-server", "--version")?);
     let mut forwarding = Comparison::with(Peer::find("nginx", "nginx", "-v")?);
-    let bar = progress((puts.systems() + forwarding.systems()) * u64::from(options.trials), "steps");
-    let outcome = interruptible(measure(options, &mut puts, &mut forwarding, &bar));
-    bar.finish_and_clear();
-    outcome?;
-    format.print(&json!({ "trials": options.trials, "put": puts.json(), "forward": forwarding.json() }), || {
+    let mut requests = Comparison::with(Some(Peer::built_in("hyper", "HTTP/1.1 with keep-alive")));
+    let bar = progress((puts.systems() + forwarding.systems() + requests.systems()) * u64::from(options.trials), "steps");
+    interruptible(measure(options, &mut puts, &mut forwarding, &bar)).inspect_err(|_| bar.finish_and_clear())?;
+    requests.measure(options.trials, &bar, async |hyper| {
+        step(&bar, if hyper.is_some() { "hyper: request" } else { "bruit: request" });
+        if hyper.is_some() { library::http(options.span).await } else { library::nodes(options.span).await }
+    })?;
+    let report =
+        json!({ "trials": options.trials, "put": puts.json(), "forward": forwarding.json(), "request": requests.json() });
+    format.print(&report, || {
         puts.print(&format!("a write to two of three disks, medians of {} trials", options.trials));
         println!();
         forwarding.print(&format!("a forwarded request, medians of {} trials", options.trials));
+        println!();
+        requests.print(&format!("a request between two library nodes, medians of {} trials", options.trials));
     });
     Ok(ExitCode::SUCCESS)
 }

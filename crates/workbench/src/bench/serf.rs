@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 use system::System;
 
 /// The number of steps in a trial.
-const STEPS: u64 = 5;
+const STEPS: u64 = 6;
 
 /// Runs `bench serf`.
 pub(crate) fn serf(options: &SerfOptions, format: Format) -> Result<ExitCode> {
@@ -86,11 +86,14 @@ async fn trial(system: System, options: &SerfOptions, bar: &ProgressBar) -> Resu
     trial.record_join("joiner", joiner, &idle);
     step("events");
     trial.events(options.events, &idle).await?;
-    // The crash comes last, because attempts to reach a dead member add to the idle rate.
+    // The failures come last, because attempts to reach a dead member add to the idle rate.
     step("crash");
     let detected = trial.cluster.kill_one().await?;
     trial.sample.record("killed_process_ms", detected);
     trial.sample.record("false_deaths", trial.cluster.false_deaths().into());
+    step("pause");
+    let survived = trial.cluster.pause_one().await?;
+    trial.sample.record("survived_pause_ms", survived);
     Ok(trial.sample)
 }
 
@@ -126,6 +129,7 @@ impl Trial {
         self.sample.record("idle_packets_per_node_s", idle.packets / node_seconds);
         self.sample.record("idle_cpu_us_per_node_s", cpu.as_micros() as f64 / node_seconds);
         self.sample.record("idle_pss_mib_per_node", agents.mean_memory_mib()?);
+        self.sample.record("idle_rss_mib_per_node", agents.mean_resident_mib()?);
         Ok(idle)
     }
 

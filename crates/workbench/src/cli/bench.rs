@@ -9,11 +9,11 @@ use std::time::Duration;
 pub(crate) enum Bench {
     /// Compare a cluster of agent processes with a cluster of Serf agents.
     ///
-    /// Runs both in turns on loopback, encrypted and persistent, and measures a cold start, idle cost, an event, a joiner and a
-    /// crash. Needs Linux. Without `serf` on the PATH, only bruit is measured.
+    /// Runs both in turns on loopback, encrypted and persistent, and measures a cold start, idle cost, an event, a joiner, a
+    /// crash and a pause. Needs Linux. Without `serf` on the PATH, only bruit is measured.
     #[command(after_long_help = include_str!("methods/serf.txt"))]
     Serf(SerfOptions),
-    /// Compare replicated writes with etcd, and request forwarding with nginx.
+    /// Compare replicated writes with etcd, request forwarding with nginx, and the library's requests with hyper.
     ///
     /// Runs real processes on loopback. Needs Linux. `etcd` and `nginx` are skipped if they are not installed.
     #[command(after_long_help = include_str!("methods/requests.txt"))]

@@ -137,6 +137,19 @@ impl Cluster {
         self.until(start, TIMEOUT, &|view| !view.members.contains(&victim)).await
     }
 
+    /// Pauses the newest running agent until another declares it dead, and then resumes it. Returns the milliseconds until then.
+    pub(super) async fn pause_one(&mut self) -> Result<f64> {
+        let newest = self.views.len() - 1;
+        let victim = name(newest);
+        let start = Instant::now();
+        self.agents.crash(newest, Signal::STOP)?;
+        let has_declared = |view: &SharedView| !view.lock().members.contains(&victim);
+        let is_dead = async |_: &_| Ok(self.views[..newest].iter().any(has_declared).then(Instant::now));
+        let end = self.agents.until(TIMEOUT, |_| SAMPLE_INTERVAL, is_dead).await;
+        self.agents.crash(newest, Signal::CONT)?;
+        Ok(end?.map_or(f64::INFINITY, |end| milliseconds(start, end)))
+    }
+
     /// Returns the number of times that an agent declared a running agent dead.
     pub(super) fn false_deaths(&self) -> u32 {
         let count = |view: &SharedView| view.lock().deaths.iter().filter(|name| Some(*name) != self.victim.as_ref()).count();
