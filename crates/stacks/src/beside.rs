@@ -399,12 +399,15 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
     }
 
     fn on_unicast(&mut self, cx: &mut Context<'_, Self>, event: unicast::Event) {
-        let incoming = if let unicast::Event::Came(stream, ..) = event { Some(stream) } else { None };
+        let incoming = if let unicast::Event::Came(stream, _, message) = &event { Some((*stream, message.port)) } else { None };
         let accepted = self.run_hosts(|hosts, stack| hosts.iter_mut().find_map(|host| host.on_direct_message(stack, cx, &event)));
         let accepted = accepted.or_else(|| self.unicast.emit(event));
-        if let Some(stream) = incoming {
-            self.call_unicast(cx, |unicast, cx| unicast.acknowledge(cx, stream, accepted == Some(true)));
-        }
+        let Some((stream, port)) = incoming else { return };
+        self.call_unicast(cx, |unicast, cx| match accepted {
+            // An asker waits for the answer, not for this.
+            Some(true) if port == bruit_query::PORT => unicast.acknowledge_in_batch(cx, stream),
+            _ => unicast.acknowledge(cx, stream, accepted == Some(true)),
+        });
     }
 
     /// Synchronises the protocols with each other and processes their queued events in order. Every entry point calls this last.

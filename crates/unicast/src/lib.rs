@@ -93,6 +93,8 @@ pub enum Timer {
     Deadline,
     /// The inbound connections that are not kept are due to be closed.
     Close,
+    /// The batched acknowledgements are due.
+    Acknowledge,
 }
 
 /// The direct message protocol of one node.
@@ -148,11 +150,13 @@ impl Unicast {
     /// Replies to a [received](Event::Came) message, reporting whether it was accepted. The messages of one stream must be
     /// acknowledged in the order of their arrival.
     pub fn acknowledge(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, taken: bool) {
-        match cx.write(stream, Message::Ack { taken }) {
-            Ok(()) => self.inbound.on_acknowledged(cx, stream),
-            // The sender would take a later acknowledgement for this one.
-            Err(_) => self.inbound.close(cx, stream),
-        }
+        self.inbound.acknowledge(cx, stream, taken);
+    }
+
+    /// Accepts a message like [`acknowledge`](Unicast::acknowledge), for a sender that does not wait for that. On a busy
+    /// connection, the acknowledgements of a millisecond share one write.
+    pub fn acknowledge_in_batch(&mut self, cx: &mut Context<'_, Self>, stream: StreamId) {
+        self.inbound.acknowledge_in_batch(cx, stream);
     }
 
     /// Returns the number of messages in flight that count towards [`MAX_PENDING`].
@@ -286,6 +290,7 @@ impl Protocol for Unicast {
         match timer {
             Timer::Deadline => self.expire(cx),
             Timer::Close => self.inbound.close_finished(cx),
+            Timer::Acknowledge => self.inbound.send_batches(cx),
         }
     }
 
