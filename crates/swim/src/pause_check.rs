@@ -1,8 +1,8 @@
 //! Keeps a member suspect, instead of declaring it dead, while its process is only paused.
 //!
 //! The kernel of a paused process still accepts TCP connections, and leaves them open. The host of a killed process refuses them,
-//! a proxy in front of it closes them, and a lost host does not answer. So each node connects to the suspect, shortly
-//! before the earliest time at which the suspicion can expire.
+//! a proxy in front of it closes them, and a lost host does not answer. So each node connects to the suspect, shortly before the
+//! earliest time at which the suspicion can expire.
 //!
 //! For as long as that connection is open, the suspicion lasts, up to the pause tolerance. The connection carries the suspicion,
 //! so the process refutes it as soon as it runs again.

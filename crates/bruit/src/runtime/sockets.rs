@@ -31,7 +31,7 @@ pub(crate) struct Sockets {
 }
 
 impl Sockets {
-    /// Makes the kernel ignore or answer attempts to connect. A host that answers them looks paused rather than cut off.
+    /// Makes the kernel answer or ignore attempts to connect. A host that answers them looks paused rather than cut off.
     #[cfg(target_os = "linux")]
     pub(crate) fn set_listening(&self, is_listening: bool) {
         /// The BPF instruction `ret`. With zero it drops the packet.
