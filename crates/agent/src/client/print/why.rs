@@ -21,12 +21,15 @@ fn lines(why: &Explanation) -> Vec<String> {
         let source =
             case.heard_from.as_ref().map_or_else(|| "detected locally".into(), |from| format!("reported by {}", sanitize(from)));
         lines.push(format!("suspected {} in incarnation {}: {source}", timestamp(case.at_ms), case.incarnation));
+        let mut evidence = Vec::new();
         for (i, accuser) in case.accusers.iter().enumerate() {
             let entry = if i == 0 { "raised the suspicion" } else { "confirmed it" };
-            lines.push(format!("  {:<9} {} {entry}", offset(accuser.at_ms, case.at_ms), sanitize(&accuser.node)));
+            evidence.push((accuser.at_ms, format!("{} {entry}", sanitize(&accuser.node))));
         }
-        if let Some(at) = case.accepted_at_ms {
-            let entry = "its host accepted a TCP connection, so the process may only be paused (see pause_tolerance)";
+        let accepted = "its host accepted a TCP connection: it counts as paused until that closes, at most for pause_tolerance";
+        evidence.extend(case.accepted_at_ms.map(|at| (at, accepted.into())));
+        evidence.sort_by_key(|(at, _)| *at);
+        for (at, entry) in evidence {
             lines.push(format!("  {:<9} {entry}", offset(at, case.at_ms)));
         }
         lines.extend(probe(&case.own_probe, case.at_ms));
@@ -125,7 +128,7 @@ mod tests {
             "suspected 1970-01-01T00:01:40Z in incarnation 2: detected locally",
             "  +0 ms     a raised the suspicion",
             "  +400 ms   b confirmed it",
-            "  +1330 ms  its host accepted a TCP connection, so the process may only be paused (see pause_tolerance)",
+            "  +1330 ms  its host accepted a TCP connection: it counts as paused until that closes, at most for pause_tolerance",
             "local probe, before the suspicion:",
             "  -1000 ms  direct ping",
             "  -800 ms   direct ping; indirect ping via b, d; TCP ping",
