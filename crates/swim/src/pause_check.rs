@@ -27,6 +27,9 @@ const MAX_CONNECTIONS: usize = 32;
 /// The maximum number of attempts for one suspect, spread over one probe timeout. TCP itself would repeat a lost SYN too late. At
 /// 5 % loss, all attempts of one node fail for one suspect in 10,000.
 const ATTEMPTS: u32 = 4;
+/// With more suspects than this, each gets only one attempt. The likely cause is then a partition or congestion, which repeats
+/// would prolong.
+const MAX_SUSPECTS_FOR_REPEATS: usize = 2;
 
 /// What the local node knows about the host of a suspect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,9 +84,10 @@ impl Swim {
         let left = (suspicion.since + checks.tolerance).since(cx.now);
         let is_useful = suspicion.host == Host::Unknown && left > self.probe_timeout();
         let has_room = checks.connections.len() < MAX_CONNECTIONS && self.members.count() <= MAX_CLUSTER_SIZE;
-        if is_useful && has_room && self.admit_pause_check(cx.now) {
+        let is_affordable = suspicion.pause_checks <= 1 || self.active.suspicions.count() <= MAX_SUSPECTS_FOR_REPEATS;
+        if is_useful && has_room && is_affordable && self.admit_pause_check(cx.now) {
             let stream = cx.open(peer, Class::Ask, left);
-            cx.label(stream, "probe over TCP");
+            cx.label(stream, "check for a paused process");
             self.active.pause_checks.connections.push(Connection { stream, peer, incarnation, is_open: false });
         }
     }
