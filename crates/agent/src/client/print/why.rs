@@ -78,6 +78,7 @@ fn end(case: &Suspicion) -> String {
         (Outcome::Refuted, Some(from)) => format!("refuted, reported by {from}"),
         (Outcome::Refuted, None) => "refuted by this agent, which was the suspect".into(),
         (Outcome::Dead, Some(from)) => format!("dead, reported by {from}"),
+        (Outcome::Dead, None) if case.accepted_at_ms.is_some() => "dead: the process ended, or its pause was too long".into(),
         (Outcome::Dead, None) => "dead: the suspicion timed out on this agent".into(),
         (_, Some(from)) => format!("left, reported by {from}"),
         (_, None) => "left: requested on this agent".into(),
@@ -136,7 +137,7 @@ mod tests {
             "  -640 ms   nack from b",
             "  +0 ms     no ack: probe failed",
             "local health score at the time: 0 (0 is healthy, 7 the worst); phi then 1.50, now 9.25",
-            "ended +1630 ms dead: the suspicion timed out on this agent",
+            "ended +1630 ms dead: the process ended, or its pause was too long",
         ];
         assert_eq!(output, expected);
     }
