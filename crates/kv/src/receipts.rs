@@ -20,7 +20,7 @@ const HEADER_SIZE: usize = 4;
 const WINDOW: usize = 32;
 /// The maximum number of unconfirmed updates: a full window for each of 16 children.
 const MAX_UNCONFIRMED: usize = 16 * WINDOW;
-/// The number of transmissions, after which the update is left to anti-entropy.
+/// The number of transmissions. The last one uses a stream, in case the path drops datagrams of this size or all of them.
 const MAX_ATTEMPTS: u32 = 6;
 /// The number of unconfirmed transmissions after which the parent serves the child's subtree itself.
 const BYPASS_AFTER: u32 = 3;
@@ -88,6 +88,7 @@ pub(crate) struct Retry {
     pub(crate) update: Sent,
     /// Whether the child has now been silent for so long that its subtree needs the update from this node.
     pub(crate) bypasses_child: bool,
+    pub(crate) needs_stream: bool,
 }
 
 #[derive(Debug)]
@@ -102,7 +103,7 @@ struct Awaited {
 pub(crate) struct Unconfirmed {
     next_id: u16,
     awaited: BTreeMap<u16, Awaited>,
-    /// The round trip to each replica that has sent a receipt, and the estimate for the others.
+    /// The round trip to each replica that has sent a receipt, and the membership protocol's estimate for the others.
     round_trips: BTreeMap<PeerId, Duration>,
     round_trip: Duration,
 }
@@ -111,6 +112,10 @@ impl Unconfirmed {
     /// Sets the first id. It is random, so that a child does not take an update for one of the previous process.
     pub(crate) fn start_ids_at(&mut self, id: u16) {
         self.next_id = id;
+    }
+
+    pub(crate) fn set_round_trip(&mut self, estimate: Duration) {
+        self.round_trip = estimate.min(MAX_ROUND_TRIP);
     }
 
     /// Returns how long to wait for the first reply from `peer`.
@@ -138,9 +143,8 @@ impl Unconfirmed {
         }
         let sample = Duration::from_millis(millis(now).wrapping_sub(header.sent).into());
         if sample <= MAX_ROUND_TRIP {
-            for estimate in [self.round_trips.entry(peer).or_default(), &mut self.round_trip] {
-                *estimate = sample.max((*estimate + sample) / 2);
-            }
+            let estimate = self.round_trips.entry(peer).or_default();
+            *estimate = sample.max((*estimate + sample) / 2);
         }
     }
 
@@ -150,7 +154,9 @@ impl Unconfirmed {
         let mut all = std::mem::take(&mut self.awaited);
         all.retain(|id, awaited| {
             if awaited.retry_at <= now {
-                due.push(Retry { id: *id, update: awaited.update.clone(), bypasses_child: awaited.attempts == BYPASS_AFTER });
+                let bypasses_child = awaited.attempts == BYPASS_AFTER;
+                let needs_stream = awaited.attempts + 1 == MAX_ATTEMPTS;
+                due.push(Retry { id: *id, update: awaited.update.clone(), bypasses_child, needs_stream });
                 awaited.retry_at = now + self.timeout(awaited.update.child) * (1 << awaited.attempts);
                 awaited.attempts += 1;
             }
@@ -306,6 +312,7 @@ mod tests {
         assert!(!unconfirmed.has_room(CHILD, 1) && unconfirmed.has_room(PeerId(8), 1));
         unconfirmed.on_receipt(at(300), CHILD, Header { id, sent: 0 });
         assert!(unconfirmed.has_room(CHILD, WINDOW));
-        assert_eq!([CHILD, PeerId(8)].map(|peer| unconfirmed.timeout(peer).as_millis()), [600, 600]);
+        unconfirmed.set_round_trip(Duration::from_millis(40));
+        assert_eq!([CHILD, PeerId(8)].map(|peer| unconfirmed.timeout(peer).as_millis()), [600, 80]);
     }
 }

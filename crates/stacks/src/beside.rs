@@ -433,6 +433,9 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
             if let Some(aggregate) = self.aggregate.get_mut() {
                 aggregate.set_record(&self.core.swim().me().record);
             }
+            if let Some(kv) = self.kv.get_mut() {
+                kv.set_round_trip(self.core.swim().round_trip());
+            }
             self.dispatch(cx);
             if self.refresh_outlook(cx) {
                 self.dispatch(cx);

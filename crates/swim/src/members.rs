@@ -1,6 +1,6 @@
 use crate::member::{Member, Status};
 use bruit_kit::Roster;
-use bruit_proto::{PeerId, Record, Time};
+use bruit_proto::{Duration, PeerId, Record, Time};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -54,6 +54,8 @@ struct Overrides {
     tombstones: BTreeMap<PeerId, u32>,
     /// The sorted indexes of base members that are overridden or removed.
     hidden: Vec<u32>,
+    /// The round trips of the last two acknowledged pings, to any member.
+    round_trips: [Duration; 2],
 }
 
 const NO_INDEX: u32 = u32::MAX;
@@ -215,7 +217,15 @@ impl Members {
     pub(crate) fn set_rtt(&mut self, id: PeerId, sent: Time, now: Time) {
         if let Some(member) = self.overridden_mut(id) {
             member.set_rtt(sent, now);
+            let round_trips = &mut self.overrides_mut().round_trips;
+            let sample = now.since(sent);
+            *round_trips = [sample, if round_trips[0].is_zero() { sample } else { round_trips[0] }];
         }
+    }
+
+    /// Returns the shorter of the last two round trips, which one paused member cannot raise. Zero if there was none.
+    pub(crate) fn round_trip(&self) -> Duration {
+        self.overrides.as_ref().map_or(Duration::ZERO, |overrides| overrides.round_trips[0].min(overrides.round_trips[1]))
     }
 
     /// Sets the wire revision of a member. Does nothing for members that are only in the base.
@@ -276,8 +286,17 @@ impl Members {
 
 impl Overrides {
     fn new(me: Member, digest: u64, hidden: Vec<u32>) -> Overrides {
-        let (slot_by_id, tombstones) = (BTreeMap::new(), BTreeMap::new());
-        Overrides { me, digest, slots: Vec::new(), free: Vec::new(), slot_by_id, live: Vec::new(), tombstones, hidden }
+        Overrides {
+            me,
+            digest,
+            slots: Vec::new(),
+            free: Vec::new(),
+            slot_by_id: BTreeMap::new(),
+            live: Vec::new(),
+            tombstones: BTreeMap::new(),
+            hidden,
+            round_trips: [Duration::ZERO; 2],
+        }
     }
 
     fn get(&self, id: PeerId) -> Option<&Member> {

@@ -78,6 +78,11 @@ impl Swim {
         self.config.probe_every
     }
 
+    /// Returns a recent round-trip time to some member, or zero if no ping has been acknowledged.
+    pub fn round_trip(&self) -> Duration {
+        self.members.round_trip()
+    }
+
     /// Returns the factor, from 1 to 16, by which slow round trips currently lengthen all timeouts and intervals.
     pub fn slowdown(&self) -> f64 {
         f64::from(self.active.pacing.slowdown) / f64::from(UNIT)

@@ -7,12 +7,17 @@ use crate::push::Push;
 use crate::receipts::{Arrival, Header, MAX_PIECES, Piece, REVISION, Retry, Sent, pieces};
 use bruit_antientropy as antientropy;
 use bruit_kit::{Segment, Set};
-use bruit_proto::{Origin, PeerId, Wire};
+use bruit_proto::{Duration, Origin, PeerId, Wire};
 
 /// The maximum number of messages that may wait for a child's handshake when an update of several pieces is added.
 const MAX_DEFERRED: usize = 8;
 
 impl Kv {
+    /// Sets the round-trip time that is assumed for a replica until it has confirmed an update.
+    pub fn set_round_trip(&mut self, estimate: Duration) {
+        self.dissemination.unconfirmed.set_round_trip(estimate);
+    }
+
     fn piece_count(&self, update_size: usize) -> usize {
         update_size.div_ceil(self.max_update_size())
     }
@@ -67,13 +72,21 @@ impl Kv {
         if self.dissemination.unconfirmed.next_timeout().is_none_or(|at| cx.now < at) {
             return;
         }
-        for Retry { id, update, bypasses_child } in self.dissemination.unconfirmed.take_due(cx.now) {
+        for Retry { id, update, bypasses_child, needs_stream } in self.dissemination.unconfirmed.take_due(cx.now) {
             let Sent { child, root, last, versions, .. } = update;
             let items: Vec<Item> = versions.iter().filter_map(|version| self.table().get(*version)).collect();
+            let offset = child.0.wrapping_sub(root.0);
             if !items.is_empty() && self.replicas.is_active(child) {
-                self.transmit(cx, child, id, &Message::Tell(root, last, items));
+                match Segment::between(offset, offset).filter(|_| needs_stream) {
+                    Some(segment) => {
+                        for item in items {
+                            self.push_on_stream(cx, child, Push { root, segment, version: item.version() });
+                        }
+                    }
+                    None => self.transmit(cx, child, id, &Message::Tell(root, last, items)),
+                }
             }
-            let first = child.0.wrapping_sub(root.0).checked_add(1).filter(|_| bypasses_child);
+            let first = offset.checked_add(1).filter(|_| bypasses_child);
             if let Some(subtree) = first.and_then(|first| Segment::between(first, last.0.wrapping_sub(root.0))) {
                 for version in versions {
                     self.publish(cx, root, subtree, version);

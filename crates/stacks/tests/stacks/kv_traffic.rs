@@ -387,3 +387,30 @@ fn lost_pushes_of_endpoint_state_are_repeated() {
         assert!(took.is_some(), "round {round}");
     }
 }
+
+#[test]
+fn first_writes_on_a_slow_link_are_not_repeated() {
+    let bytes_with = |floor_us: u32| {
+        let mut cluster = Cluster::idle(32, 7);
+        cluster.world.set_links(bruit_sim::Links { floor_us, ..Default::default() });
+        cluster.world.run(10 * SECOND);
+        let before = cluster.world.offered_bytes();
+        cluster.put(0, "key", 800, 1);
+        cluster.world.run(SECOND);
+        assert!((0..32).all(|i| has("key")(cluster.kv(i))));
+        cluster.world.offered_bytes() - before
+    };
+    let near = bytes_with(100);
+    let far = bytes_with(60_000);
+    assert!(far * 10 <= near * 12, "{far} bytes at 120 ms, {near} on a LAN");
+}
+
+#[test]
+fn an_update_that_no_datagram_delivers_goes_by_stream() {
+    let mut cluster = Cluster::idle(2, 8);
+    cluster.put(0, "first", 100, 1);
+    cluster.until(0..2, SECOND, has("first"));
+    cluster.world.set_links(world::lossy_udp(100));
+    cluster.put(0, "second", 2000, 1);
+    cluster.until(0..2, 400 * MS, has("second"));
+}
