@@ -281,7 +281,6 @@ async fn open_node(Launch { settings, state, .. }: &Launch, bind: String, name: 
 
 /// Returns the machine's host name.
 fn hostname() -> String {
-    let read = std::fs::read_to_string("/proc/sys/kernel/hostname").or_else(|_| std::fs::read_to_string("/etc/hostname"));
-    let name = read.ok().map(|name| name.trim().to_owned()).filter(|name| !name.is_empty());
-    name.or_else(|| std::env::var("HOSTNAME").ok()).unwrap_or_else(|| "node".into())
+    let name = rustix::system::uname().nodename().to_string_lossy().trim().to_owned();
+    if name.is_empty() { "node".into() } else { name }
 }

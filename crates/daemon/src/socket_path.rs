@@ -1,24 +1,40 @@
 //! The paths of the control sockets of the agents on this machine.
 
 use std::io::{self, ErrorKind};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-/// The maximum length of a Unix socket path on Linux. `sun_path` has 108 bytes, including the terminating NUL.
-pub(crate) const MAX_PATH: usize = 107;
+/// The maximum length of a Unix socket path. `sun_path` has 108 bytes on Linux and 104 elsewhere, including the terminating NUL.
+pub(crate) const MAX_PATH: usize = if cfg!(target_os = "linux") { 107 } else { 103 };
 const SUFFIX: &str = ".sock";
 
-/// Returns the directory in which this user's agents create their sockets: `$XDG_RUNTIME_DIR/bruit`, or else `/run/bruit`.
+/// Returns the directory in which this user's agents create their sockets: `$XDG_RUNTIME_DIR/bruit`, or else `/run/bruit` if the
+/// user can write to it, or else `~/.cache/bruit`.
 pub fn folder() -> PathBuf {
-    runtime().unwrap_or_else(system)
+    runtime().or_else(|| home().filter(|_| !is_writable(&system()))).unwrap_or_else(system)
 }
 
 /// Returns the directories that a client searches: the user's first, then the system-wide one.
 pub fn folders() -> Vec<PathBuf> {
-    runtime().filter(|folder| *folder != system()).into_iter().chain([system()]).collect()
+    let own = runtime().or_else(|| home().filter(|home| home.is_dir()));
+    own.filter(|folder| *folder != system()).into_iter().chain([system()]).collect()
 }
 
 fn runtime() -> Option<PathBuf> {
     std::env::var_os("XDG_RUNTIME_DIR").filter(|d| !d.is_empty()).map(|d| PathBuf::from(d).join("bruit"))
+}
+
+/// After `sudo` or `su`, `HOME` may be another user's directory, which does not count.
+fn home() -> Option<PathBuf> {
+    let home = PathBuf::from(std::env::var_os("HOME")?);
+    let is_own = home.metadata().is_ok_and(|home| home.uid() == rustix::process::geteuid().as_raw());
+    is_own.then(|| home.join(".cache/bruit"))
+}
+
+/// Returns whether the directory can be written to, or can be created in its parent.
+fn is_writable(folder: &Path) -> bool {
+    let existing = folder.parent().filter(|_| !folder.exists()).unwrap_or(folder);
+    rustix::fs::access(existing, rustix::fs::Access::WRITE_OK).is_ok()
 }
 
 fn system() -> PathBuf {
