@@ -18,7 +18,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     for job in ["user-17", "user-18", "user-19", "user-20"] {
         match node.ring().route(job)? {
             Route::Here => println!("{job} belongs to this node"),
-            Route::To(member) => println!("{job} belongs to {}", member.record.name()),
+            Route::To(member) => println!("{job} belongs to {}", member.name()),
         }
     }
     Ok(())

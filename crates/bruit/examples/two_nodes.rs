@@ -13,19 +13,19 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let two = Node::bind("127.0.0.1:0").name("two").tag("role", "web").start().await?;
     two.join([one.local_addr().to_string()]).await?;
     for member in two.members().await? {
-        println!("two sees member {} at {}", member.record.name(), member.record.addresses()[0]);
+        println!("two sees member {} at {}", member.name(), member.record.addresses()[0]);
     }
     two.event("deploy", b"v2").await?;
 
     while let Some(event) = events.next().await {
         match event {
-            Event::Up(member) => println!("one sees {} join", member.record.name()),
+            Event::Up(member) => println!("one sees {} join", member.name()),
             Event::Delivered(delivered) => {
                 println!("one receives {} {}", delivered.name, String::from_utf8_lossy(&delivered.payload));
                 two.leave().await?;
             }
             Event::Left(member) => {
-                println!("one sees {} leave", member.record.name());
+                println!("one sees {} leave", member.name());
                 break;
             }
             _ => {}

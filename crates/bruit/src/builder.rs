@@ -11,6 +11,7 @@ use crate::node::settings::Builder;
 use crate::runtime::address;
 use crate::runtime::driver::{Bound, Local};
 use crate::runtime::task::Hooks;
+use crate::runtime::watch;
 use crate::types::error::StartError;
 use bruit_proto::PeerId;
 use bruit_stacks::events::MaxRate;
@@ -20,7 +21,6 @@ use bruit_store::Options;
 use starting::{Contents, Starting};
 use std::pin::Pin;
 use std::sync::Arc;
-use tokio::sync::watch;
 
 /// The storage key prefix of the key-value store. It can hold millions of rows, so it has a separate log.
 const KV_KEY_PREFIX: u8 = 8;
@@ -120,7 +120,7 @@ impl Builder {
                 follow_address(&node, &seeds);
             }
             if !seeds.is_empty() {
-                tokio::spawn(keep_joining(&node, seeds));
+                node.handle().spawn(keep_joining(&node, seeds));
             }
             Ok(node)
         };
@@ -132,7 +132,13 @@ impl Builder {
 fn follow_address(node: &Node, seeds: &[String]) {
     let (bound, current) = (node.local_addr(), node.advertised()[0]);
     if bound.ip().is_unspecified() {
-        tokio::spawn(address::follow(node.handle().commands().clone(), bound, seeds.to_vec(), Arc::clone(node.names()), current));
+        node.handle().spawn(address::follow(
+            node.handle().commands().clone(),
+            bound,
+            seeds.to_vec(),
+            Arc::clone(node.names()),
+            current,
+        ));
     }
 }
 

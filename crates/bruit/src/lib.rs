@@ -30,8 +30,8 @@
 //! two.event("deploy", b"v2").await?;
 //! while let Some(event) = events.next().await {
 //!     match event {
-//!         Event::Up(member) => println!("{} is up", member.record.name()),
-//!         Event::Down(member) => println!("{} has failed", member.record.name()),
+//!         Event::Up(member) => println!("{} is up", member.name()),
+//!         Event::Down(member) => println!("{} has failed", member.name()),
 //!         Event::Delivered(event) => {
 //!             assert_eq!((&*event.name, &event.payload[..]), ("deploy", &b"v2"[..]));
 //!             break;
@@ -71,7 +71,8 @@
 //! | `forward` | `ring::forward` | HTTP middleware that forwards each request to the owner of its key |
 //! | `service` | `service` | service discovery: register, resolve and watch the instances of a service |
 //! | `srv` | | seed discovery through DNS SRV records |
-//! | `testkit` | `testkit` | a deterministic simulator that runs your cluster in virtual time |
+//! | `serde` | | `Serialize` and `Deserialize` for the data types |
+//! | `testkit` | `testkit` | runs your program on a simulated network, in virtual time and with seeded faults |
 //!
 //! # Custom protocols and fault injection
 //!
@@ -81,7 +82,8 @@
 //! # Logging and runtime
 //!
 //! Failed exchanges with peers are logged through [`tracing`] under the target `bruit::driver`, at most once in 30 seconds for
-//! each peer and reason. Those that a join or a leave explains have the level `debug`. At `trace`, every packet is logged.
+//! each peer and reason. Those that a join or a leave explains have the level `debug`. At `trace`, every packet is logged. A name
+//! conflict, an incompatible peer and a seed that does not resolve are warnings under [`SETUP_LOG_TARGET`].
 //!
 //! A node is one task, woken by packets, commands, connections and timers. Each TCP connection has its own task, and each log in
 //! the data directory has a writer thread.
@@ -121,7 +123,7 @@ pub mod lifecycle {
     pub use bruit_stacks::lifecycle::{Phase, Status, Wait};
 }
 
-// For the agent, which reads text files with the same decoder as the library. Not part of the stable API.
+// For the agent, which reads addresses and text files as the library does. Not part of the stable API.
 #[doc(hidden)]
 pub use bruit_node::text;
 pub use bruit_node::{
@@ -138,9 +140,9 @@ pub use bruit_stacks as stacks;
 #[cfg(any(feature = "aggregate", feature = "state"))]
 pub use bruit_stacks::aggregate::Schema;
 #[cfg(feature = "aggregate")]
-pub use bruit_stacks::aggregate::{Config as AggregateConfig, QuantileSketch, Query};
+pub use bruit_stacks::aggregate::{Config as AggregateConfig, QuantileSketch, Query as AggregateQuery};
 pub use bruit_stacks::events::{Delivered, EventId, Filter, Infection, InfectionState, MaxRate};
-pub use bruit_stacks::history::{Entry, EntryId, Operation};
+pub use bruit_stacks::history::{Entry as HistoryEntry, EntryId, Operation};
 #[cfg(feature = "state")]
 pub use bruit_stacks::state::{
     Config as StateConfig, Detector, Disagreement, Endpoint, Exchange, HeartbeatStats, Key, NotRemoved, Value,
@@ -163,6 +165,7 @@ pub use features::inbox::{Inbox, Received};
 #[doc(inline)]
 pub use features::state::{SharedValue, State};
 pub use node::Node;
+pub use node::events::SETUP_LOG_TARGET;
 pub use node::member_watch::MemberWatch;
 pub use node::network_fault::{NetworkFault, NetworkFaultKind};
 pub use node::settings::Builder;
@@ -177,6 +180,8 @@ pub use runtime::handle::Handle;
 pub use runtime::resolve::{Contact, resolve};
 pub use runtime::subscribers::{EVENT_QUEUE_CAPACITY, Events, Lagged, Notification};
 pub use runtime::traffic::Traffic;
+#[doc(hidden)]
+pub use types::address;
 pub use types::error::{CallError, JoinError, KeyFileError, StartError, Stopped};
 pub use types::event::Event;
 pub use types::reason::describe_reason;
@@ -197,8 +202,13 @@ pub use features::state::deprecated::Shared;
 #[allow(deprecated)]
 pub use bruit_node::{Lane, TAPPED};
 #[cfg(feature = "aggregate")]
+#[doc(hidden)]
+pub use bruit_stacks::aggregate::Query;
+#[cfg(feature = "aggregate")]
 #[allow(deprecated)]
 pub use bruit_stacks::aggregate::{Question, Sketch};
+#[doc(hidden)]
+pub use bruit_stacks::history::Entry;
 #[cfg(feature = "state")]
 #[allow(deprecated)]
 pub use bruit_stacks::state::{Doubt, Pulse};

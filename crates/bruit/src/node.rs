@@ -20,6 +20,7 @@ use crate::runtime::handle::Handle;
 use crate::runtime::resolve::SeedNames;
 use crate::runtime::subscribers::Events;
 use crate::runtime::traffic::Traffic;
+use crate::runtime::watch;
 use crate::types::error::{CallError, Stopped};
 use crate::types::event::Event;
 use bruit_node::{Counters, Group, KeyId, KeyRing};
@@ -37,7 +38,6 @@ use settings::Builder;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::watch;
 
 /// The maximum number of attempts for a ping whose result may have been dropped from the event queue.
 const MAX_PING_ATTEMPTS: u32 = 4;
@@ -111,6 +111,18 @@ impl Node {
     pub async fn member(&self, name: &str) -> Result<Option<Member>, Stopped> {
         let peer = PeerId::named(name);
         self.handle.inspect(move |full| full.swim().member(peer).cloned()).await
+    }
+
+    /// Returns the name of the member with this id, such as [`Delivered::origin`](crate::Delivered::origin) or
+    /// [`Received::from`](crate::Received::from), or `None` if no known member has it. [`PeerId::named`] is the reverse.
+    ///
+    /// # Errors
+    /// Returns [`Stopped`] if the node has stopped.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe.
+    pub async fn name_of(&self, id: PeerId) -> Result<Option<String>, Stopped> {
+        self.handle.inspect(move |full| full.swim().last_known(id).map(|member| member.name().to_owned())).await
     }
 
     /// Returns the last suspicion of the named member: its accusers and their times, this node's own probe attempts, and the

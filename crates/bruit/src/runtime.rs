@@ -10,6 +10,8 @@ pub(crate) mod faults;
 pub(crate) mod handle;
 pub(crate) mod interfaces;
 mod ip_multicast;
+mod owned_task;
+pub(crate) mod platform;
 pub(crate) mod request;
 pub(crate) mod resolve;
 mod sockets;
@@ -20,4 +22,6 @@ pub(crate) mod task;
 #[cfg(all(test, target_os = "linux"))]
 pub(crate) mod test_namespace;
 pub(crate) mod traffic;
-mod write_ahead;
+pub(crate) mod transport;
+pub(crate) mod watch;
+pub(crate) mod write_ahead;

@@ -1,4 +1,26 @@
-//! Runs a cluster in a deterministic simulator, with virtual time, seeded links and faults. Requires the feature `testkit`.
+//! Deterministic tests in virtual time, with seeded faults. Requires the feature `testkit`.
+//!
+//! * [`simulate`] and [`for_each_seed`] run your async code with real [`Node`](crate::Node)s on simulated [`Host`]s. Start there.
+//! * [`Cluster`] runs only the protocols, without tokio. It is faster, and suits large clusters and custom protocols.
+//!
+//! ```
+//! use bruit::Node;
+//! use bruit::testkit::for_each_seed;
+//! use std::time::Duration;
+//!
+//! for_each_seed(0..3, async |network| {
+//!     let start = |name| Node::bind("0.0.0.0:7946").name(name).seeds(["a"]).start();
+//!     let a = network.host("a").run(start("a")).await.unwrap();
+//!     let b = network.host("b").run(start("b")).await.unwrap();
+//!     b.wait_for_cluster(Duration::from_secs(10)).await.unwrap();
+//!
+//!     network.partition(["b"]);
+//!     tokio::time::sleep(Duration::from_secs(60)).await;
+//!     assert!(!a.member("b").await.unwrap().unwrap().is_live());
+//! });
+//! ```
+//!
+//! # The protocol simulator
 //!
 //! ```
 //! use bruit::testkit::{Cluster, converged};
@@ -47,6 +69,7 @@ mod deprecated;
 #[cfg(feature = "kv")]
 mod kv;
 mod lifecycle;
+mod network;
 mod node;
 mod query;
 #[cfg(feature = "ring")]
@@ -86,6 +109,7 @@ pub use bruit_sim::{Links, NodeEvent, ProcessStart, Traffic, World};
 pub use aggregate::SimAggregates;
 #[cfg(feature = "kv")]
 pub use kv::SimDatabase;
+pub use network::{Host, Network, for_each_seed, simulate};
 pub use node::SimNode;
 pub use query::SimQuery;
 #[cfg(feature = "ring")]
@@ -95,7 +119,7 @@ pub use service::SimServices;
 #[cfg(feature = "state")]
 pub use state::SimState;
 
-/// The virtual time after which [`Cluster::run_until`] gives up.
+/// The virtual time after which [`Cluster::run_until`] and [`simulate`] give up.
 pub const RUN_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The virtual time between two checks of a condition, and between two checks for nodes that have left.
@@ -108,7 +132,8 @@ pub(crate) type Join<P> = fn(&mut P, &mut Context<'_, P>, &[PeerId]);
 
 /// A simulated cluster whose nodes are numbered from 0 and named `node-000`, `node-001` and so on.
 ///
-/// The nodes start and join node 0 when the cluster is first used.
+/// The nodes start and join node 0 when the cluster is first used. Every method panics if it is given the number of a node
+/// that the cluster does not have.
 #[doc(alias = "simulator")]
 pub struct Cluster<P: Protocol = Full> {
     n: u32,
@@ -124,6 +149,12 @@ pub struct Cluster<P: Protocol = Full> {
     assembly: Option<Rc<RefCell<Assembly>>>,
     report_seed: ReportSeed<P>,
     departures: Departures<P>,
+}
+
+impl<P: Protocol> std::fmt::Debug for Cluster<P> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Cluster").field("nodes", &self.n).field("seed", &self.seed).finish_non_exhaustive()
+    }
 }
 
 /// The nodes that were asked to leave.
@@ -190,6 +221,7 @@ impl Cluster<Full> {
 
     /// Returns the events that the custom protocol of node `i` has emitted since the last call.
     pub fn custom_events<P: Stack>(&mut self, i: u32) -> Vec<P::Event> {
+        self.check_node(i);
         self.world();
         let mut events = lock(&self.custom_events);
         let (matching, others) = std::mem::take(&mut *events).into_iter().partition(|(node, _)| *node == name(i));
@@ -277,27 +309,34 @@ impl<P: Protocol<Message: Wire> + 'static> Cluster<P> {
 
     /// Crashes node `i`. Its peers are not notified.
     pub fn kill(&mut self, i: u32) {
+        self.check_node(i);
         self.world().kill(i);
     }
 
     /// Crashes node `i` if it is running, and starts it again from its disk. A disk write in progress is torn.
     pub fn restart(&mut self, i: u32) {
+        self.check_node(i);
         self.world().kill(i);
         self.start(i);
     }
 
     /// Erases the disk of node `i`, so that its next start has no state.
     pub fn wipe(&mut self, i: u32) {
+        self.check_node(i);
         self.world().wipe(i);
     }
 
     /// Pauses node `i` for `span` of virtual time.
     pub fn pause(&mut self, i: u32, span: Duration) {
+        self.check_node(i);
         self.world().pause(i, span);
     }
 
     /// Partitions the nodes in `side` from all other nodes.
     pub fn partition(&mut self, side: &[u32]) {
+        for i in side {
+            self.check_node(*i);
+        }
         self.world().partition(side);
     }
 
@@ -349,6 +388,7 @@ impl<P: Protocol<Message: Wire> + 'static> Cluster<P> {
     /// # Panics
     /// Panics if the node is not running.
     pub fn command<R>(&mut self, i: u32, f: impl FnOnce(&mut P, &mut Context<'_, P>) -> R) -> R {
+        self.check_node(i);
         self.world().command(i, f)
     }
 
@@ -357,12 +397,14 @@ impl<P: Protocol<Message: Wire> + 'static> Cluster<P> {
     /// # Panics
     /// Panics if the node was killed.
     pub fn protocol(&mut self, i: u32) -> &P {
+        self.check_node(i);
         let (world, departures) = self.world_and_departures();
         departures.stopped.get(&i).filter(|_| !world.is_up(i)).map_or_else(|| world.protocol(i), Node::protocol)
     }
 
     /// Returns the events that the protocol of node `i` has emitted since the last call.
     pub fn protocol_events(&mut self, i: u32) -> Vec<P::Event> {
+        self.check_node(i);
         for emitted in self.world().take_events() {
             self.protocol_events[emitted.node as usize].push(emitted.event);
         }
@@ -386,6 +428,10 @@ impl<P: Protocol<Message: Wire> + 'static> Cluster<P> {
             (0..self.n).for_each(|i| self.start(i));
         }
         self.world.as_mut().expect("the world was created above")
+    }
+
+    fn check_node(&self, i: u32) {
+        assert!(i < self.n, "the cluster has no node {i}: its nodes are 0 to {}", self.n - 1);
     }
 
     fn world_and_departures(&mut self) -> (&mut World<P>, &mut Departures<P>) {

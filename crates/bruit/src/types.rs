@@ -1,5 +1,6 @@
 //! The lowest layer: the errors and events that all other layers return. It contains no I/O.
 
+pub mod address;
 pub mod capture;
 pub(crate) mod error;
 pub(crate) mod event;

@@ -8,7 +8,7 @@ use std::process::ExitCode;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use tracing::warn;
-use tracing_subscriber::filter::Targets;
+use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::{Registry, prelude::*, reload};
 
 /// The delay before retrying a write that would block, which happens if another process has made stderr non-blocking.
@@ -29,7 +29,7 @@ impl Log {
     pub(super) fn start(settings: &Settings, colours: bool) -> io::Result<Log> {
         let on_gap = |lines| warn!(target: "bruit::agent::log", lines, "log lines dropped: stderr was blocked");
         let outbox = Outbox::start("bruit-log", |line| write(&mut io::stderr(), line), on_gap)?;
-        let (filter, handle) = reload::Layer::new(settings.log.targets.clone());
+        let (filter, handle) = reload::Layer::new(targets(&settings.log));
         let lines = outbox.clone();
         let to_stderr = tracing_subscriber::fmt::layer().with_writer(move || Line(lines.clone()));
         let log = tracing_subscriber::registry().with(filter);
@@ -57,7 +57,7 @@ impl Log {
     pub(super) fn set(&self, filter: LogFilter) {
         let mut current = self.filter.lock().unwrap_or_else(PoisonError::into_inner);
         // This fails only if the subscriber has been dropped, in which case nothing is logged anyway.
-        let _ = self.handle.reload(filter.targets.clone());
+        let _ = self.handle.reload(targets(&filter));
         *current = filter;
     }
 
@@ -70,6 +70,11 @@ impl Log {
     pub(super) fn flush_guard(&self) -> FlushGuard {
         FlushGuard(self.outbox.clone())
     }
+}
+
+/// Returns the filter without the library's warnings about events, which the agent logs in its own words.
+fn targets(filter: &LogFilter) -> Targets {
+    filter.targets.clone().with_target(bruit::SETUP_LOG_TARGET, LevelFilter::OFF)
 }
 
 /// Flushes the log on drop. The flush gives up if stderr stays blocked.

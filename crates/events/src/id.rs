@@ -113,6 +113,9 @@ impl fmt::Debug for Stamp {
     }
 }
 
+#[cfg(feature = "serde")]
+bruit_proto::serde_as_text!(EventId);
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -97,6 +97,7 @@ pub enum Answer {
 
 /// The last hop of an event's path to a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Trace {
     /// The peer that sent the event to the node, or `None` at the origin.
     pub via: Option<PeerId>,

@@ -100,6 +100,7 @@ impl fmt::Debug for UserEvent {
 
 /// An event that is delivered to the application.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Delivered {
     /// The event's id.
     pub id: EventId,

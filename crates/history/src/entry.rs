@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 /// The unique id of an entry. Ids order all entries: by Lamport time, then by origin and serial.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct EntryId {
     /// The Lamport time, which is greater than that of every entry that the origin had received before.
     pub ltime: u64,
@@ -56,6 +57,7 @@ impl fmt::Debug for EntryId {
 
 /// A membership change that an operator requested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(rename_all = "snake_case"))]
 pub enum Operation {
     /// The node joins the cluster.
     Join,
@@ -92,10 +94,12 @@ impl fmt::Display for Operation {
 
 /// A record of one membership change. It is immutable, and shared by all of its copies within a process.
 #[derive(Clone, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Entry {
     /// The entry's id, which also determines its position in the history.
     pub id: EntryId,
     /// The requested change.
+    #[cfg_attr(feature = "serde", serde(rename = "operation"))]
     pub what: Operation,
     /// The name of the affected node.
     pub node: Arc<str>,

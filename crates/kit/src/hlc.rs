@@ -8,6 +8,7 @@ use std::fmt;
 /// A new timestamp is greater than all that the node has seen, and stays close to real time as long as one clock in the cluster
 /// does. Counter overflow carries into the milliseconds, which preserves the order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Hlc(pub u64);
 
 impl Hlc {

@@ -170,6 +170,9 @@ impl Journal {
     }
 }
 
+#[cfg(feature = "serde")]
+bruit_proto::serde_as_text!(Cursor);
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -48,6 +48,9 @@ impl FromStr for Version {
     }
 }
 
+#[cfg(feature = "serde")]
+bruit_proto::serde_as_text!(Version);
+
 #[cfg(test)]
 mod tests {
     use super::*;

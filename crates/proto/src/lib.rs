@@ -48,6 +48,8 @@ mod record;
 mod restored;
 mod rng;
 mod room;
+#[cfg(feature = "serde")]
+mod serialization;
 mod sorted_rows;
 mod stream;
 mod table;

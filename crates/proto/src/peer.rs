@@ -37,6 +37,29 @@ impl fmt::Debug for PeerId {
     }
 }
 
+/// Formats the id in hexadecimal.
+impl fmt::Display for PeerId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:x}", self.0)
+    }
+}
+
+/// Returns the id of the node with this name.
+impl From<&str> for PeerId {
+    fn from(name: &str) -> PeerId {
+        PeerId::named(name)
+    }
+}
+
+/// Parses the hexadecimal form of an id.
+impl std::str::FromStr for PeerId {
+    type Err = std::num::ParseIntError;
+
+    fn from_str(text: &str) -> Result<PeerId, Self::Err> {
+        u64::from_str_radix(text, 16).map(PeerId)
+    }
+}
+
 /// A change in a peer's membership, as the membership protocol reports it to the node's other protocols.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Change {

@@ -15,6 +15,7 @@ pub enum Class {
 
 /// The reason why a stream closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(rename_all = "snake_case"))]
 pub enum CloseReason {
     /// Both sides closed the stream normally.
     Done,

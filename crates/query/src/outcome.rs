@@ -7,6 +7,7 @@ use std::fmt;
 /// What a handler reports. It is a success if it has no error, and no exit code other than 0.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Answer {
     /// The exit code, if the handler has one.
     pub exit_code: Option<i32>,
@@ -58,6 +59,7 @@ impl Answer {
 /// The result of a query on one member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(rename_all = "snake_case"))]
 pub enum Outcome {
     /// The handler succeeded.
     Ok(Answer),
@@ -147,6 +149,7 @@ impl fmt::Display for Outcome {
 /// What happened to a member that is [`Silent`](Outcome::Silent) or [`Skipped`](Outcome::Skipped).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(rename_all = "snake_case"))]
 pub enum Cause {
     /// The request could not be delivered before the deadline. The member is skipped.
     Unreachable,
@@ -170,6 +173,7 @@ impl Cause {
 /// The outcome of a query on one of its members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Reply {
     /// The name of the member.
     pub node: String,

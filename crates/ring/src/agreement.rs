@@ -17,6 +17,7 @@ const MAX_POLLED: usize = 8;
 
 /// The policy for the slots of a crashed member.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(rename_all = "snake_case"))]
 pub enum OnCrash {
     /// Reassigns the slots as soon as the crash is detected. This suits caches and jobs, as in Ringpop.
     #[default]
@@ -40,6 +41,7 @@ pub struct Version {
 /// The way in which another member's ring differs from the local one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(rename_all = "snake_case"))]
 pub enum Difference {
     /// The member's ring has this number of slots.
     Slots(u16),

@@ -31,8 +31,10 @@ const COMMAND_KEY: &[u8] = b"command";
 /// The condition of a node's ring over the last five seconds or more.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(rename_all = "snake_case"))]
 pub enum Health {
     /// No fault has lasted that long.
+    #[cfg_attr(feature = "serde", serde(rename = "healthy"))]
     Well,
     /// This node serves all keys: it is the first, the last, or cut off.
     Alone,
@@ -48,6 +50,7 @@ pub enum Health {
 /// A node's own role in the ring.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Role {
     /// The status that was configured or last commanded.
     pub wanted: RingStatus,

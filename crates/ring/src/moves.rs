@@ -3,6 +3,7 @@ use bruit_proto::PeerId;
 
 /// The assignment of a slot to a new owner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Move {
     /// The slot number.
     pub slot: u16,

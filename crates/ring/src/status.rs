@@ -5,6 +5,7 @@ use std::str::FromStr;
 
 /// How a member takes part in the ring.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(rename_all = "snake_case"))]
 pub enum RingStatus {
     /// It owns nothing yet. Other members may send it the data of its future slots.
     Joining,

@@ -29,6 +29,7 @@ pub struct Core {
 
 /// The membership mode: how much of the cluster a node tracks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(rename_all = "snake_case"))]
 pub enum Membership {
     /// The node tracks all members.
     #[default]

@@ -9,6 +9,8 @@ mod definition;
 pub(crate) mod encoding;
 mod error;
 mod publication;
+#[cfg(feature = "serde")]
+mod serialization;
 mod shards;
 mod tracker;
 

@@ -79,10 +79,12 @@ impl Config {
 
 /// A member of the ring.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct RingMember {
     /// The member's name, addresses and tags.
     pub record: Arc<Record>,
     /// The member's ring status.
+    #[cfg_attr(feature = "serde", serde(rename = "status"))]
     pub standing: RingStatus,
     /// The address at which the member serves requests for its keys, if it has published one.
     pub serves: Option<SocketAddr>,
@@ -92,6 +94,16 @@ pub struct RingMember {
 }
 
 impl RingMember {
+    /// Returns the member's name.
+    pub fn name(&self) -> &str {
+        self.record.name()
+    }
+
+    /// Returns the status that the member has published.
+    pub fn status(&self) -> RingStatus {
+        self.standing
+    }
+
     /// Returns whether the member currently owns its slots.
     pub fn owns(&self) -> bool {
         self.held || self.standing.owns() || (mutant("who prepares owns its slots") && self.standing.stays())

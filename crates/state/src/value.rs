@@ -6,6 +6,7 @@ use std::sync::Arc;
 /// A key of endpoint state: either a node's own key, or a shared key in a cluster-wide namespace.
 #[doc(alias = "ApplicationState")]
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Key {
     /// The namespace; empty for a node's own keys.
     pub namespace: Arc<str>,
@@ -48,6 +49,7 @@ impl fmt::Debug for Key {
 /// A published value and its version.
 #[doc(alias = "VersionedValue")]
 #[derive(Clone, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Value {
     /// The text of the value.
     pub value: Arc<str>,

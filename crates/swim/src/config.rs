@@ -12,6 +12,7 @@ pub enum Dialect {
 
 /// The kind of network that default settings are tuned for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(rename_all = "snake_case"))]
 pub enum Profile {
     /// One data centre.
     #[default]

@@ -1,5 +1,9 @@
+#[cfg(feature = "serde")]
+mod serialization;
+
 use crate::Update;
 use bruit_proto::{Duration, PeerId, Record, Time, mix, mutant};
+use std::fmt;
 use std::sync::Arc;
 
 /// The status of a member.
@@ -7,6 +11,7 @@ use std::sync::Arc;
 /// At equal incarnation a later variant overrides an earlier one (SWIM section 4.2). `Left` is an addition to the paper. It
 /// ranks above `Dead`, so that an accusation cannot undo a graceful leave.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(rename_all = "snake_case"))]
 pub enum Status {
     /// The member responds to probes.
     Alive,
@@ -25,8 +30,21 @@ impl Status {
     }
 }
 
+impl fmt::Display for Status {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            Status::Alive => "alive",
+            Status::Suspect => "suspect",
+            Status::Dead => "dead",
+            Status::Left => "left",
+        })
+    }
+}
+
 /// The local node's view of one member.
-#[derive(Clone, Debug)]
+///
+/// Equality and serialisation cover what all nodes agree on: the record, the incarnation and the status.
+#[derive(Clone)]
 pub struct Member {
     /// The member's name, session, addresses and tags.
     pub record: Arc<Record>,
@@ -53,6 +71,25 @@ pub struct Member {
     /// The last round-trip time in microseconds, or [`NO_RTT`].
     rtt_micros: u32,
     rtt_measured: Time,
+}
+
+impl PartialEq for Member {
+    fn eq(&self, other: &Member) -> bool {
+        self.record == other.record && self.incarnation == other.incarnation && self.status == other.status
+    }
+}
+
+impl Eq for Member {}
+
+impl fmt::Debug for Member {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Member")
+            .field("record", &self.record)
+            .field("incarnation", &self.incarnation)
+            .field("status", &self.status)
+            .field("since", &self.since)
+            .finish_non_exhaustive()
+    }
 }
 
 /// Marks a member whose round-trip time has not been measured. An `Option` would make every member larger.
@@ -94,6 +131,11 @@ impl Member {
     /// Returns the member's id.
     pub fn id(&self) -> PeerId {
         self.id
+    }
+
+    /// Returns the member's name.
+    pub fn name(&self) -> &str {
+        self.record.name()
     }
 
     /// Returns whether the member is alive or suspect.

@@ -6,6 +6,7 @@ use std::fmt;
 /// The reason is never sent on the wire. A peer without the key or label only sees the connection close.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(rename_all = "snake_case"))]
 pub enum Mismatch {
     /// The peer encrypts with a key that this node does not have.
     Key,

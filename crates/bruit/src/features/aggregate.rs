@@ -52,6 +52,7 @@ pub struct Aggregates<'a> {
 
 /// The result of a query, aggregated over the nodes that responded.
 #[derive(Clone, Debug, Default, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub struct Summary {
     /// The number of nodes that have the gauge.
     pub count: u32,
@@ -66,6 +67,7 @@ pub struct Summary {
     /// The largest values in descending order. Empty unless requested with [`Query::with_top`].
     pub top: Vec<NodeValue>,
     /// The sketch from which [quantiles](aggregate::QuantileSketch::quantile) are read. Requested with [`Query::with_quantiles`].
+    #[cfg_attr(feature = "serde", serde(skip))]
     pub sketch: aggregate::QuantileSketch,
     /// The name of each gauge and the number of nodes that have it. Empty unless requested with [`Query::names`].
     pub names: BTreeMap<Arc<str>, u32>,
@@ -80,6 +82,7 @@ pub struct Summary {
 
 /// A gauge's value on one node.
 #[derive(Clone, Debug, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct NodeValue {
     /// The value of the gauge.
     pub value: f64,

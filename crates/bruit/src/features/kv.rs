@@ -79,7 +79,7 @@ fn page<'a>(rows: impl Iterator<Item = &'a Row>) -> impl Iterator<Item = &'a Row
 pub(crate) struct Waiters {
     writes: Mutex<BTreeMap<u32, oneshot::Sender<(Durability, bool)>>>,
     /// Signalled whenever the data or the sync state changes.
-    changed: tokio::sync::watch::Sender<()>,
+    changed: crate::runtime::watch::Sender<()>,
     /// How often the node has become synced. A watch restarts its snapshot when this changes.
     syncs: AtomicU64,
 }
@@ -114,6 +114,7 @@ impl Drop for ChangeSender {
 
 /// A key, its value and its metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Entry {
     /// The key.
     pub key: String,
@@ -122,12 +123,18 @@ pub struct Entry {
     /// The version of the value, for use in conditional writes.
     pub version: Version,
     /// The remaining time to live, or `None` if the value does not expire.
+    #[cfg_attr(feature = "serde", serde(rename = "ttl"))]
     pub left: Option<Duration>,
     /// The peer from which this node received the value, or `None` if it was written locally or loaded from disk.
     pub via: Option<PeerId>,
 }
 
 impl Entry {
+    /// Returns the remaining time to live, [`left`](Entry::left).
+    pub fn ttl(&self) -> Option<Duration> {
+        self.left
+    }
+
     fn new(kv: &Kv, row: &Row) -> Entry {
         Entry {
             key: row.key().into(),
@@ -180,6 +187,21 @@ pub struct Status {
 }
 
 impl Status {
+    /// Returns the checksum of the data, [`sum`](Status::sum).
+    pub fn checksum(&self) -> u64 {
+        self.sum
+    }
+
+    /// Returns the other replicas of this database, [`with`](Status::with).
+    pub fn replicas(&self) -> &[PeerId] {
+        &self.with
+    }
+
+    /// Returns the members that hold another database, [`apart`](Status::apart).
+    pub fn foreign_replicas(&self) -> &[PeerId] {
+        &self.apart
+    }
+
     pub(crate) fn of(kv: &Kv) -> Status {
         let (table, (unsaved, failing)) = (kv.table(), kv.unsaved());
         Status {

@@ -23,6 +23,7 @@
 mod deprecated;
 #[cfg(feature = "forward")]
 pub mod forward;
+mod handover;
 pub(super) mod setup;
 mod tasks;
 
@@ -201,28 +202,6 @@ impl RingHandle<'_> {
     /// Returns [`CallError::NoRing`] if the ring is not enabled.
     pub fn role(&self) -> Result<Role, CallError> {
         Ok(self.state()?.role.borrow().clone())
-    }
-
-    /// Gives up this node's slots, while it stays a member of the cluster. It owns them until `hand_over` completes, and for
-    /// `within` at most; [`RingSnapshot::moves`] lists where they go. Returns whether `hand_over` completed in time.
-    ///
-    /// # Errors
-    /// Returns [`CallError`] if the node is not a member of the ring, or has stopped.
-    ///
-    /// # Cancel safety
-    /// The node gives up its slots five seconds after `within`.
-    pub async fn leave<F: Future<Output = ()>>(
-        &self,
-        within: Duration,
-        hand_over: impl FnOnce(Arc<RingSnapshot>) -> F,
-    ) -> Result<bool, CallError> {
-        // The deadline only matters if this future is dropped, so it lies after the timeouts below.
-        let status = self.command(RingStatus::Leaving, Some(within.saturating_add(EFFECT_TIMEOUT))).await?;
-        let me = self.node.handle().record().id();
-        self.wait_for(|snapshot| snapshot.get(me).is_some_and(|me| me.standing == status)).await?;
-        let is_in_time = timeout(within, hand_over(self.snapshot()?)).await.is_ok();
-        self.set_status(RingStatus::Left).await?;
-        Ok(is_in_time)
     }
 }
 

@@ -53,6 +53,7 @@ pub struct State<'a>(pub(crate) &'a Handle<Full, Event>, #[cfg(feature = "kv")] 
 
 /// The latest value of a shared key, and its writer.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct SharedValue {
     /// The node that wrote the value.
     pub writer: PeerId,

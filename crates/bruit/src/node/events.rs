@@ -14,6 +14,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
+use tracing::warn;
+
+/// The target of the warnings about a name conflict, an incompatible peer and a seed that does not resolve. A program that logs
+/// the corresponding [`Event`]s itself can turn it off.
+pub const SETUP_LOG_TARGET: &str = "bruit::setup";
 
 /// How long a broadcast waits for the cluster's event rate limit: twenty of the limit's 250 ms periods.
 const RATE_LIMIT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -29,6 +34,7 @@ impl From<Lagged> for Event {
 
 /// Converts a configuration mismatch into an event.
 pub(crate) fn map_mismatch(address: SocketAddr, why: Mismatch) -> Option<Event> {
+    warn!(target: SETUP_LOG_TARGET, "the node at {address} {why}");
     Some(Event::Mismatch { address, why })
 }
 
@@ -102,7 +108,11 @@ pub(crate) fn from_core_event(full: &Full, event: bruit_stacks::Event) -> Option
         bruit_stacks::Event::Joined { contact } => Some(Event::Joined { contact }),
         bruit_stacks::Event::JoinFailed { contact, why } => Some(Event::JoinFailed { contact, why }),
         bruit_stacks::Event::Pinged { peer, seq, rtt } => Some(Event::Pinged { peer, seq, rtt }),
-        bruit_stacks::Event::NameTaken => Some(Event::NameTaken),
+        bruit_stacks::Event::NameTaken => {
+            let name = full.swim().me().name();
+            warn!(target: SETUP_LOG_TARGET, name, "another running node has this name; stop this node or rename it");
+            Some(Event::NameTaken)
+        }
         bruit_stacks::Event::Gone => Some(Event::Gone),
         bruit_stacks::Event::Isolated(is) => Some(Event::Isolated(is)),
         bruit_stacks::Event::Delivered(event) => Some(from_delivery(full, event)),

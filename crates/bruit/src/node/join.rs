@@ -3,6 +3,7 @@
 use crate::node::Node;
 use crate::node::seeds::join;
 use crate::runtime::resolve::{Contact, resolve_all};
+use crate::types::address;
 use crate::types::error::{JoinError, Stopped};
 use crate::types::event::Event;
 use bruit_node::Mismatch;
@@ -19,7 +20,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 const STORE_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 impl Node {
-    /// Joins the cluster through these seeds, each a `host:port`, and waits until one of them has sent its member list.
+    /// Joins the cluster through these [seeds](crate::Builder::seeds), and waits until one of them has sent its member list.
     ///
     /// The seeds are contacted concurrently, and the result refers only to them, even if the node already has other peers. The
     /// join is recorded in the history once the node has received the history.
@@ -31,7 +32,7 @@ impl Node {
     /// The join continues in the background.
     pub async fn join<S: AsRef<str>>(&self, seeds: impl IntoIterator<Item = S>) -> Result<(), JoinError> {
         let end = Instant::now() + Node::JOIN_MAX;
-        let seeds: Vec<String> = seeds.into_iter().map(|seed| seed.as_ref().to_owned()).collect();
+        let seeds: Vec<String> = seeds.into_iter().flat_map(|text| address::seeds(text.as_ref())).collect();
         let (mut addresses, mut failed, mut unresolved) = (Vec::new(), JoinFailures::default(), None);
         for (seed, found) in seeds.iter().zip(resolve_all(&seeds, end).await) {
             match found.into_result() {

@@ -5,6 +5,7 @@ use crate::types::error::{CallError, Stopped};
 use bruit_stacks::lifecycle::{DEFAULT_HANDOVER_TIMEOUT, Departure, Phase, Status};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 use tracing::warn;
 
@@ -26,7 +27,7 @@ impl Node {
     /// This method is cancel safe.
     pub async fn wait_for_lifecycle(&self, mut condition: impl FnMut(Status) -> bool) -> Result<Status, Stopped> {
         let mut lifecycle = self.lifecycle.clone();
-        lifecycle.wait_for(|status| condition(*status)).await.map(|status| *status).map_err(|_| Stopped)
+        lifecycle.wait_for(|status| condition(*status)).await.map_err(|_| Stopped)
     }
 
     /// Waits until the node is in contact with its cluster, or has determined that it is the first node. The first seconds, in
@@ -106,7 +107,7 @@ impl Node {
         }
         let request = Departure { handover, stays_on_failure, requester: Arc::clone(self.requester()) };
         let node = self.clone();
-        let task = tokio::spawn(async move {
+        let departure = async move {
             node.handle().command(move |full, cx| full.depart(cx, request)).await?;
             let status = node.wait_for_lifecycle(|status| !matches!(status.phase, Phase::HandingOver | Phase::Leaving)).await?;
             if status.phase == Phase::Left {
@@ -116,7 +117,9 @@ impl Node {
                 node.stop().await;
             }
             Ok(status)
-        });
-        task.await.unwrap_or(Err(Stopped))
+        };
+        let (respond, response) = oneshot::channel();
+        self.handle().spawn(async move { _ = respond.send(departure.await) });
+        response.await.unwrap_or(Err(Stopped))
     }
 }

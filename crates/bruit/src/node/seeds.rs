@@ -1,6 +1,7 @@
 //! Joins through the seeds and keeps their addresses current.
 
 use crate::node::Node;
+use crate::node::events::SETUP_LOG_TARGET;
 use crate::runtime::handle::CommandSender;
 use crate::runtime::interfaces::Interfaces;
 use crate::runtime::resolve::{LOOKUP_TIMEOUT, Lookup, SeedNames, resolve_all};
@@ -16,6 +17,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
+use tracing::warn;
 
 /// How often a node whose seeds are names checks whether their lookup has become due sooner.
 const RESCHEDULE_INTERVAL: Duration = Duration::from_secs(2);
@@ -101,6 +103,7 @@ pub(crate) fn keep_joining(node: &Node, seeds: Vec<String>) -> impl Future<Outpu
     };
     async move {
         tokio::select! {
+            biased;
             () = commands.0.closed() => {}
             _ = resolver.run() => {}
         }
@@ -137,6 +140,7 @@ impl SeedResolver {
             let mut found = lookup.into_result().unwrap_or_else(|error| {
                 if seed.reported_at.is_none_or(|at| at.elapsed() >= report_interval) {
                     seed.reported_at = Some(Instant::now());
+                    warn!(target: SETUP_LOG_TARGET, seed = seed.seed, %error, "cannot resolve a seed; retrying");
                     self.subscribers
                         .publish(&Event::SeedUnresolved { seed: seed.seed.as_str().into(), why: error.to_string().into() });
                 }

@@ -5,6 +5,7 @@ use crate::node::Node;
 use crate::node::extension::FeatureSettings;
 use crate::runtime::driver::Driver;
 use crate::runtime::encrypt::Encrypt;
+use crate::types::address;
 use bruit_node::KeyRing;
 use bruit_stacks::events::MaxRate;
 use bruit_stacks::swim::{DEFAULT_PAUSE_TOLERANCE, Profile};
@@ -49,13 +50,16 @@ impl Builder {
         self
     }
 
-    /// Adds seed nodes through which to join the cluster. Each is a `host:port` or, with the feature `srv`, a DNS SRV name such
-    /// as `_bruit._udp.example.org`.
+    /// Adds seed nodes through which to join the cluster. Each is a host with an optional port, 7946 by default, or, with the
+    /// feature `srv`, a DNS SRV name such as `_bruit._udp.example.org`. A string may list several, separated by commas or spaces.
+    /// A seed that is malformed or does not resolve is logged as a warning.
     ///
     /// The node retries its seeds for as long as it has no peers, and resolves names again every minute. The list may include
     /// the node's own address.
     pub fn seeds<S: Into<String>>(mut self, seeds: impl IntoIterator<Item = S>) -> Builder {
-        self.seeds.extend(seeds.into_iter().map(Into::into));
+        for text in seeds {
+            self.seeds.extend(address::seeds(&text.into()));
+        }
         self
     }
 

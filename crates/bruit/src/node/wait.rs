@@ -75,6 +75,7 @@ impl Coverage {
 
 /// The result of [`Node::event_wait`].
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct DeliveryReport {
     /// The id of the event.
     pub id: EventId,

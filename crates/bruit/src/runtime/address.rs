@@ -128,6 +128,7 @@ pub(crate) async fn follow(
         }
     };
     tokio::select! {
+        biased;
         () = node.0.closed() => {}
         () = monitor => {}
     }

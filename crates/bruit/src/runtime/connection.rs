@@ -1,14 +1,13 @@
 //! TCP connections. Each runs in its own task and reports to the node's task over a bounded channel.
 
-use crate::runtime::sockets::connect;
+use crate::runtime::platform::{BoxFuture, Platform};
 use crate::runtime::traffic::Meter;
+use crate::runtime::transport::Stream;
 use bruit_proto::{CloseReason, StreamId};
 use std::io::{ErrorKind, Result};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::Notify;
 use tokio::sync::mpsc::Sender;
 use tokio::task::AbortHandle;
@@ -90,31 +89,28 @@ impl Drop for Connection {
     }
 }
 
-/// The state that a node's connections share: the event queue, the traffic counters and the local address to connect from.
-#[derive(Clone, Debug)]
+/// The state that a node's connections share: the event queue, the traffic counters and the platform.
+#[derive(Clone)]
 pub(crate) struct ConnectionContext {
     pub(crate) reports: Sender<(StreamId, ConnectionEvent)>,
     pub(crate) meter: Arc<Meter>,
-    pub(crate) local: SocketAddr,
+    pub(crate) platform: Arc<dyn Platform>,
 }
 
 impl ConnectionContext {
     /// Spawns the task for an incoming connection.
-    pub(crate) fn accepted(&self, stream: StreamId, socket: TcpStream, peer: SocketAddr) -> Connection {
+    pub(crate) fn accepted(&self, stream: StreamId, socket: Stream, peer: SocketAddr) -> Connection {
         let outbox = Arc::default();
-        let task = tokio::spawn(run(self.clone(), stream, socket, Arc::clone(&outbox))).abort_handle();
+        let task = self.platform.spawn(Box::pin(run(self.clone(), stream, socket, Arc::clone(&outbox))));
         Connection { peer, outbox, task }
     }
 
-    /// Spawns the task for an outgoing connection. Across an injected partition the attempt hangs until the node times it out.
-    pub(crate) fn connect(&self, stream: StreamId, peer: SocketAddr, is_partitioned: bool) -> Connection {
+    /// Spawns the task for an outgoing connection.
+    pub(crate) fn connect(&self, stream: StreamId, peer: SocketAddr, attempt: BoxFuture<Result<Stream>>) -> Connection {
         let outbox = Arc::<Outbox>::default();
         let (context, unwritten) = (self.clone(), Arc::clone(&outbox));
-        let task = tokio::spawn(async move {
-            if is_partitioned {
-                return std::future::pending().await;
-            }
-            match connect(context.local, peer).await {
+        let task = self.platform.spawn(Box::pin(async move {
+            match attempt.await {
                 Ok(socket) => {
                     context.report(stream, ConnectionEvent::Opened).await;
                     run(context, stream, socket, unwritten).await;
@@ -130,8 +126,8 @@ impl ConnectionContext {
                     context.report(stream, ConnectionEvent::Failed(why)).await;
                 }
             }
-        });
-        Connection { peer, outbox, task: task.abort_handle() }
+        }));
+        Connection { peer, outbox, task }
     }
 
     async fn report(&self, stream: StreamId, event: ConnectionEvent) {
@@ -140,16 +136,14 @@ impl ConnectionContext {
 }
 
 /// Reads and writes until both sides have closed or an I/O error occurs.
-async fn run(context: ConnectionContext, stream: StreamId, socket: TcpStream, outbox: Arc<Outbox>) {
-    // Frames are written complete, so Nagle's algorithm would only delay them.
-    let _ = socket.set_nodelay(true);
-    let (reader, writer) = socket.into_split();
+async fn run(context: ConnectionContext, stream: StreamId, socket: Stream, outbox: Arc<Outbox>) {
+    let Stream { reader, writer } = socket;
     if tokio::try_join!(read(&context, stream, reader), write(&context, stream, writer, &outbox)).is_err() {
         context.report(stream, ConnectionEvent::Failed(CloseReason::Reset)).await;
     }
 }
 
-async fn read(context: &ConnectionContext, stream: StreamId, mut reader: OwnedReadHalf) -> Result<()> {
+async fn read(context: &ConnectionContext, stream: StreamId, mut reader: impl AsyncRead + Unpin) -> Result<()> {
     let mut chunk = vec![0; READ_BUFFER_SIZE];
     loop {
         let n = reader.read(&mut chunk).await?;
@@ -163,12 +157,12 @@ async fn read(context: &ConnectionContext, stream: StreamId, mut reader: OwnedRe
 }
 
 /// Writes the outbox to the socket. Returns the write half, because dropping it would close it before the node decides to.
-async fn write(
+async fn write<W: AsyncWrite + Unpin>(
     context: &ConnectionContext,
     stream: StreamId,
-    mut writer: OwnedWriteHalf,
+    mut writer: W,
     outbox: &Outbox,
-) -> Result<OwnedWriteHalf> {
+) -> Result<W> {
     while let Some(bytes) = outbox.take().await {
         writer.write_all(&bytes).await?;
         context.meter.stream_bytes_out.add(bytes.len());

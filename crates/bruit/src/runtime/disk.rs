@@ -1,14 +1,17 @@
 //! Persistence. Each log is written by a dedicated thread, so disk I/O never blocks the node. The outcome of each batch is
 //! reported asynchronously.
 
+mod data_directory;
 mod directory;
 mod files;
 mod reserve;
 mod storage;
 mod writer;
 
+use crate::runtime::watch;
 use bruit_proto::{Batch, PersistError, Receipt, Restored, SortedRows};
 use bruit_store::{Damage, Medium, Options, Table};
+pub(crate) use data_directory::{DataDirectory, StartWriters, WriterSettings, Writers};
 use directory::unsupported_version;
 pub(crate) use directory::{Directory, LOCK_FILE, is_displaced, sync as sync_directory, verify_identity};
 use files::Files;
@@ -18,10 +21,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 pub use storage::Storage;
 pub(crate) use storage::{DiskState, LogReporter, StorageMonitor};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::mpsc;
 use tokio::time::Instant;
-use writer::Writer;
-pub(crate) use writer::{VERIFY_INTERVAL, receive};
+pub(crate) use writer::{LogWriter, VERIFY_INTERVAL, receive};
 
 /// The capacity of each log's queue, in batches. A node's protocols have at most 67 in flight: 64 history entries, and one batch
 /// for each other protocol. The [separate log](Opened::open) has a few batches of up to 1 MiB. A batch that does not fit is
@@ -94,28 +96,30 @@ impl Opened {
     /// Both logs keep the intact records that follow damaged ones. For the table that is safer than stopping at the damage, which
     /// would roll back the incarnation, the generation and the delivered events; its protocols tolerate missing rows.
     pub(crate) fn open(dir: &Arc<Directory>, separate: Option<SeparateLog>) -> io::Result<(Opened, Recovered)> {
-        let all = || {
-            let (table, rows, damage) = open(dir, MAIN_LOG, Options::default())?;
-            let Some(SeparateLog { prefix, options }) = separate else {
-                return Ok((Opened { table, separate: None }, rows, damage));
-            };
-            let (log, mut all, lost) = open(dir, SEPARATE_LOG, options)?;
-            all.apply(rows.iter().map(|(key, value)| (key, Some(value))));
-            // Only one damage report is returned. Lost user data matters more than protocol state, which peers restore.
-            Ok((Opened { table, separate: Some((prefix, log)) }, all, lost.or(damage)))
-        };
-        let (opened, rows, damage) = all().inspect_err(|error: &io::Error| {
+        Opened::open_on(|name| Files::new(Arc::clone(dir), name), separate).inspect_err(|error| {
             if error.kind() == ErrorKind::Unsupported {
                 dir.remove_lock_file();
             }
-        })?;
-        Ok((opened, Recovered { restored: Restored::from(rows), damage }))
+        })
     }
 }
 
-fn open(dir: &Arc<Directory>, name: &str, options: Options) -> io::Result<(Log<Files>, SortedRows, Option<Damage>)> {
-    let opened = Table::open_with(Files::new(Arc::clone(dir), name), options);
-    let (mut table, rows, damage) = opened.map_err(|error| match error.get_ref() {
+impl<M: Medium> Opened<M> {
+    /// Like [`open`](Opened::open), on the media that `medium` returns for the name of each log.
+    pub(crate) fn open_on(medium: impl Fn(&str) -> M, separate: Option<SeparateLog>) -> io::Result<(Opened<M>, Recovered)> {
+        let (table, rows, damage) = open(medium(MAIN_LOG), MAIN_LOG, Options::default())?;
+        let Some(SeparateLog { prefix, options }) = separate else {
+            return Ok((Opened { table, separate: None }, Recovered { restored: rows.into(), damage }));
+        };
+        let (log, mut all, lost) = open(medium(SEPARATE_LOG), SEPARATE_LOG, options)?;
+        all.apply(rows.iter().map(|(key, value)| (key, Some(value))));
+        // Only one damage report is returned. Lost user data matters more than protocol state, which peers restore.
+        Ok((Opened { table, separate: Some((prefix, log)) }, Recovered { restored: all.into(), damage: lost.or(damage) }))
+    }
+}
+
+fn open<M: Medium>(medium: M, name: &str, options: Options) -> io::Result<(Log<M>, SortedRows, Option<Damage>)> {
+    let (mut table, rows, damage) = Table::open_with(medium, options).map_err(|error| match error.get_ref() {
         Some(details) if error.kind() == ErrorKind::Unsupported => unsupported_version(name, details),
         _ => error,
     })?;
@@ -132,18 +136,34 @@ impl<M: Medium + Send + 'static> Opened<M> {
     /// Spawns the writer threads. When the node stops, they write the queued batches and exit, which closes `ended` and
     /// unlocks the directory.
     pub(crate) fn run(self, ended: mpsc::Receiver<()>) -> io::Result<Disk> {
+        let ended = Arc::new(ended);
+        self.run_with(|writer| {
+            let ended = Arc::clone(&ended);
+            let thread = std::thread::Builder::new().name("bruit-disk".into()).spawn(move || {
+                writer.run();
+                drop(ended);
+            });
+            thread.map(drop)
+        })
+    }
+
+    /// Creates the writer of each log, and passes it to `spawn`.
+    pub(crate) fn run_with(self, spawn: impl Fn(LogWriter<M>) -> io::Result<()>) -> io::Result<Disk> {
         // For each of the two logs, this holds the outcomes of the batches just written and of a full queue.
         let (done, outcomes) = mpsc::channel(4 * QUEUE_CAPACITY);
         let (mark, marked) = mpsc::channel(1);
-        let (state, ended) = (Arc::new(watch::Sender::new(DiskState::default())), Arc::new(ended));
+        let state = Arc::new(watch::Sender::new(DiskState::default()));
         let run = |log: Log<M>, index: usize| {
             let (batches, queue) = mpsc::channel(QUEUE_CAPACITY);
             state.send_modify(|state| state.logs[index].failing = log.1);
-            let (done, state, ended) = (done.clone(), Arc::clone(&state), Arc::clone(&ended));
-            let writer = Writer { table: log.0, queue, done, state, index, marked: mark.clone(), reclaim_after: Instant::now() };
-            std::thread::Builder::new().name("bruit-disk".into()).spawn(move || {
-                writer.run();
-                drop(ended);
+            spawn(LogWriter {
+                table: log.0,
+                queue,
+                done: done.clone(),
+                state: Arc::clone(&state),
+                index,
+                marked: mark.clone(),
+                reclaim_after: Instant::now(),
             })?;
             io::Result::Ok(batches)
         };

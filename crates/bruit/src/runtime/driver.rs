@@ -1,15 +1,18 @@
 //! Starts a node: binds its sockets, establishes its identity and spawns its task.
 
 use crate::runtime::address;
-use crate::runtime::disk::{Directory, Disk, Opened, Recovered, SeparateLog};
-use crate::runtime::encrypt::{Encrypt, Keys};
+use crate::runtime::disk::{DataDirectory, Disk, Recovered, SeparateLog, StartWriters, WriterSettings, Writers};
+use crate::runtime::encrypt::{Encrypt, Keys, Process};
 use crate::runtime::faults::InjectedFaults;
-use crate::runtime::handle::Handle;
+use crate::runtime::handle::{CommandSender, Handle, Inner};
+use crate::runtime::owned_task::OwnedTask;
+use crate::runtime::platform::{self, Platform};
 use crate::runtime::sockets::Sockets;
 use crate::runtime::subscribers::{EVENT_QUEUE_CAPACITY, Lagged, Notification, Subscribers};
 use crate::runtime::task::{Hooks, Resources, Task};
 use crate::runtime::traffic::Meter;
-use crate::runtime::write_ahead::{self, WriteAhead};
+use crate::runtime::transport::Transport;
+use crate::runtime::write_ahead::WriteAhead;
 use crate::types::error::StartError;
 use bruit_node::{KeyRing, Mismatch, Node, Settings};
 use bruit_proto::{NoPeers, Protocol, Record, Restored, Tags, Wire};
@@ -252,18 +255,23 @@ impl Driver {
 
     /// Locks the data directory and binds the sockets.
     pub(crate) async fn open(mut self) -> Result<Bound, StartError> {
+        let platform = platform::current();
         // Lock first. If a second copy of the node is started, that is a clearer error than a port in use.
         let dir = match self.data_dir.clone() {
-            Some(path) => Some(Arc::new(unblock(|| Directory::lock(path)).await.map_err(|source| self.data_error(source))?)),
+            Some(path) => {
+                let locker = Arc::clone(&platform);
+                let locked = platform.unblock(move || locker.lock(path)).await;
+                Some(locked.flatten().map_err(|source| self.data_error(source))?)
+            }
             None => None,
         };
-        let mut sockets = Sockets::bind(&self.bind).await?;
+        let mut sockets = platform.bind(&self.bind).await?;
         let group = self.multicast.map(|group| sockets.join(group)).transpose()?;
-        let local = self.local(sockets.local()).await?;
-        let encryption =
-            std::mem::take(&mut self.keys).encryption_config(self.encrypt, sockets.local(), local.record.session())?;
+        let local = self.local(&*platform, sockets.local()).await?;
+        let process = Process { session: local.record.session(), platform: Arc::clone(&platform) };
+        let encryption = std::mem::take(&mut self.keys).encryption_config(self.encrypt, sockets.local(), process)?;
         let settings = Settings::new(local.record.id(), local.seed).label(self.label.clone()).packet(self.packet);
-        Ok(Bound { driver: self, dir, sockets, local, settings: Settings { encryption, group, ..settings } })
+        Ok(Bound { driver: self, platform, dir, sockets, local, settings: Settings { encryption, group, ..settings } })
     }
 
     pub(crate) fn has_data_dir(&self) -> bool {
@@ -284,26 +292,28 @@ impl Driver {
         }
     }
 
-    async fn local(&self, bound: SocketAddr) -> Result<Local, StartError> {
+    async fn local(&self, platform: &dyn Platform, bound: SocketAddr) -> Result<Local, StartError> {
         let mut addresses: Vec<SocketAddr> = self.advertise.iter().copied().map(Sockets::inward).collect();
         addresses.iter_mut().filter(|a| a.port() == 0).for_each(|a| a.set_port(bound.port()));
         if addresses.is_empty() {
             addresses.push(address::initial(bound, &self.seeds).await?);
         }
         let name = self.name.clone().unwrap_or_else(|| addresses[0].to_string());
+        let entropy = || platform.entropy().map_err(|error| StartError::Entropy(error.to_string()));
         let record = Arc::new(Record::new(&name, entropy()?, addresses, self.tags())?);
         Ok(Local { record, seed: self.seed.map_or_else(entropy, Ok)?, restored: Restored::default() })
     }
 }
 
 /// The logs of a data directory, if there is one, and their contents.
-pub(crate) type Loaded = (Option<Opened>, Recovered);
+pub(crate) type Loaded = (Option<StartWriters>, Recovered);
 
 /// A node that has its sockets and its identity, and has not read its data directory yet.
 pub(crate) struct Bound {
     driver: Driver,
-    dir: Option<Arc<Directory>>,
-    sockets: Sockets,
+    platform: Arc<dyn Platform>,
+    dir: Option<Arc<dyn DataDirectory>>,
+    sockets: Box<dyn Transport>,
     local: Local,
     settings: Settings,
 }
@@ -317,11 +327,7 @@ impl Bound {
     pub(crate) fn loader(&self) -> impl FnOnce() -> io::Result<Loaded> + Send + use<> {
         let (dir, separate_log) = (self.dir.clone(), self.driver.separate_log.clone());
         move || match dir {
-            Some(dir) => {
-                let (opened, mut found) = Opened::open(&dir, separate_log)?;
-                found.restored.add_missing(write_ahead::recover(dir.path()));
-                Ok((Some(opened), found))
-            }
+            Some(dir) => dir.load(separate_log).map(|(start_writers, found)| (Some(start_writers), found)),
             None => Ok(Loaded::default()),
         }
     }
@@ -332,8 +338,9 @@ impl Bound {
         loader: F,
     ) -> impl Future<Output = Result<T, StartError>> + Send + use<'_, T, F> {
         let driver = &self.driver;
+        let platform = &self.platform;
         async move {
-            let loaded = if driver.data_dir.is_some() { unblock(loader).await } else { loader() };
+            let loaded = if driver.data_dir.is_some() { platform.unblock(loader).await.flatten() } else { loader() };
             loaded.map_err(|source| driver.data_error(source))
         }
     }
@@ -346,41 +353,47 @@ impl Bound {
     /// Constructs the protocol and spawns the node's task. `make` may move the restored rows out instead of copying them.
     pub(crate) fn run<P: Stack, E: SubscriberEvent>(
         self,
-        (opened, found): Loaded,
+        (start_writers, found): Loaded,
         make: impl FnOnce(&mut Local) -> P,
         hooks: Hooks<P, E>,
     ) -> Result<Handle<P, E>, StartError> {
-        let Bound { driver, dir, sockets, mut local, settings } = self;
+        let Bound { driver, platform, dir: _lock, sockets, mut local, settings } = self;
         local.restored = found.restored;
         let (at, record) = (sockets.local(), Arc::clone(&local.record));
         let faults = InjectedFaults::none(local.seed, record.id());
         let mut node = Node::new(settings, make(&mut local), Box::new(NoPeers));
-        let (v4, v6) = sockets.families();
-        node.set_address_families(v4, v6);
+        // A socket that is bound to `[::]` serves both families.
+        node.set_address_families(at.is_ipv4() || at.ip().is_unspecified(), at.is_ipv6());
         let (commands, control) = mpsc::channel(COMMAND_QUEUE_CAPACITY);
         let subscribers = Arc::new(Subscribers::with_capacity(driver.event_capacity));
         let meter = Arc::new(Meter::default());
         let (ended, end) = mpsc::channel(1);
-        let disk = match opened {
-            Some(opened) => opened.run(end).map_err(|source| driver.data_error(source))?,
-            None => Disk::None,
-        };
-        let write_ahead =
-            WriteAhead::start(dir.as_deref().map(Directory::path).zip(disk.write_ahead_reporter()), driver.event_capacity)
-                .map_err(|source| driver.data_error(source))?;
+        let writers = start_writers.map(|start| start(WriterSettings { ended: end, window: driver.event_capacity }));
+        let writers = writers.transpose().map_err(|source| driver.data_error(source))?;
+        let Writers { disk, write_ahead } = writers.unwrap_or(Writers { disk: Disk::None, write_ahead: None });
         let storage = disk.watch();
-        let resources = Resources { faults, disk, write_ahead, subscribers: Arc::clone(&subscribers), meter: Arc::clone(&meter) };
+        let resources = Resources {
+            platform: Arc::clone(&platform),
+            faults,
+            disk,
+            write_ahead: WriteAhead::with(write_ahead),
+            subscribers: Arc::clone(&subscribers),
+            meter: Arc::clone(&meter),
+        };
         let task = Task::new(sockets, node, control, hooks, resources);
-        let (identity, disk) = ((task.epoch, at, record, driver.label), (ended, found.damage, storage));
-        Ok(Handle::new(commands, subscribers, meter, identity, disk, tokio::spawn(task.run()).abort_handle()))
+        Ok(Handle::new(Inner {
+            commands: CommandSender::new(commands),
+            subscribers,
+            meter,
+            epoch: task.epoch,
+            local: at,
+            record,
+            label: driver.label,
+            disk: ended,
+            damage: found.damage,
+            storage,
+            task: OwnedTask::spawn(&*platform, Box::pin(task.run())),
+            platform,
+        }))
     }
-}
-
-/// Runs blocking I/O on a thread of the runtime's blocking pool.
-async fn unblock<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
-    tokio::task::spawn_blocking(work).await.map_err(io::Error::other)?
-}
-
-fn entropy() -> Result<u64, StartError> {
-    getrandom::u64().map_err(|e| StartError::Entropy(e.to_string()))
 }

@@ -1,5 +1,6 @@
 //! Encryption modes and key files.
 
+use crate::runtime::platform::Platform;
 use crate::types::error::{KeyFileError, StartError};
 use bruit_node::{EncryptionConfig, EntropySource, KeyRing, Mode};
 use std::fs::File;
@@ -24,16 +25,23 @@ pub enum Encrypt {
     Require,
 }
 
+/// The inputs to encryption that come from the running node.
+pub(crate) struct Process {
+    pub(crate) session: u64,
+    pub(crate) platform: Arc<dyn Platform>,
+}
+
 impl Encrypt {
     /// Returns the node's encryption settings for this mode, or `None` for plaintext.
-    pub(crate) fn encryption_config(self, keys: KeyRing, session: u64) -> Option<EncryptionConfig> {
+    pub(crate) fn encryption_config(self, keys: KeyRing, process: Process) -> Option<EncryptionConfig> {
         let mode = match self {
             Encrypt::Off => return None,
             Encrypt::Permissive => Mode::Permissive,
             Encrypt::Require => Mode::Require,
         };
         // The same source already worked at startup. Without entropy no nonce would be safe, so failure is fatal.
-        let fresh: EntropySource = Arc::new(|| getrandom::u64().expect("the operating system gives entropy"));
+        let Process { session, platform } = process;
+        let fresh: EntropySource = Arc::new(move || platform.entropy().expect("the operating system gives entropy"));
         Some(EncryptionConfig { mode, keys, session, fresh })
     }
 }
@@ -53,7 +61,7 @@ impl Keys {
         self,
         encrypt: Option<Encrypt>,
         bound: SocketAddr,
-        session: u64,
+        process: Process,
     ) -> Result<Option<EncryptionConfig>, StartError> {
         let keys = match self {
             Keys::None => None,
@@ -61,7 +69,7 @@ impl Keys {
             Keys::File(path) => Some(read_keys(&path)?),
         };
         match (keys, encrypt) {
-            (Some(keys), encrypt) => Ok(encrypt.unwrap_or(Encrypt::Require).encryption_config(keys, session)),
+            (Some(keys), encrypt) => Ok(encrypt.unwrap_or(Encrypt::Require).encryption_config(keys, process)),
             (None, Some(Encrypt::Off)) => Ok(None),
             (None, None) if bound.ip().to_canonical().is_loopback() => Ok(None),
             (None, _) => Err(StartError::NoKey { bound }),

@@ -2,8 +2,10 @@
 
 use crate::runtime::disk::{Storage, StorageMonitor};
 use crate::runtime::driver::{Stack, SubscriberEvent};
-use crate::runtime::encrypt::Encrypt;
+use crate::runtime::encrypt::{Encrypt, Process};
 use crate::runtime::faults::Faults;
+use crate::runtime::owned_task::OwnedTask;
+use crate::runtime::platform::Platform;
 use crate::runtime::subscribers::{Events, Notification, Subscribers};
 use crate::runtime::task::ControlMessage;
 use crate::runtime::traffic::{Meter, Traffic};
@@ -18,7 +20,6 @@ use std::time::Duration;
 use tokio::runtime;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, oneshot};
-use tokio::task::AbortHandle;
 use tokio::time::{Instant, timeout};
 
 /// How long [`Handle::stop`] waits for pending disk writes.
@@ -30,19 +31,20 @@ const DISK_FLUSH_TIMEOUT: Duration = Duration::from_secs(10);
 #[must_use = "the node stops when its last clone is dropped"]
 pub struct Handle<P: Stack, E: SubscriberEvent = Notification<<P as Protocol>::Event>>(Arc<Inner<P, E>>);
 
-struct Inner<P: Stack, E: SubscriberEvent> {
-    commands: CommandSender<P>,
-    subscribers: Arc<Subscribers<E>>,
-    meter: Arc<Meter>,
-    epoch: Instant,
-    local: SocketAddr,
-    record: Arc<Record>,
-    label: String,
+pub(super) struct Inner<P: Stack, E: SubscriberEvent> {
+    pub(super) commands: CommandSender<P>,
+    pub(super) subscribers: Arc<Subscribers<E>>,
+    pub(super) meter: Arc<Meter>,
+    pub(super) epoch: Instant,
+    pub(super) local: SocketAddr,
+    pub(super) record: Arc<Record>,
+    pub(super) label: String,
     /// Closes once the writer threads have exited and unlocked the data directory.
-    disk: mpsc::Sender<()>,
-    damage: Option<Damage>,
-    storage: StorageMonitor,
-    task: AbortHandle,
+    pub(super) disk: mpsc::Sender<()>,
+    pub(super) damage: Option<Damage>,
+    pub(super) storage: StorageMonitor,
+    pub(super) task: OwnedTask,
+    pub(super) platform: Arc<dyn Platform>,
 }
 
 impl<P: Stack, E: SubscriberEvent> Clone for Handle<P, E> {
@@ -58,16 +60,17 @@ impl<P: Stack, E: SubscriberEvent> std::fmt::Debug for Handle<P, E> {
 }
 
 impl<P: Stack, E: SubscriberEvent> Handle<P, E> {
-    pub(crate) fn new(
-        commands: mpsc::Sender<ControlMessage<P>>,
-        subscribers: Arc<Subscribers<E>>,
-        meter: Arc<Meter>,
-        (epoch, local, record, label): (Instant, SocketAddr, Arc<Record>, String),
-        (disk, damage, storage): (mpsc::Sender<()>, Option<Damage>, StorageMonitor),
-        task: AbortHandle,
-    ) -> Self {
-        let commands = CommandSender(commands, runtime::Handle::current());
-        Handle(Arc::new(Inner { commands, subscribers, meter, epoch, local, record, label, disk, damage, storage, task }))
+    pub(super) fn new(inner: Inner<P, E>) -> Self {
+        Handle(Arc::new(inner))
+    }
+
+    pub(crate) fn platform(&self) -> &Arc<dyn Platform> {
+        &self.0.platform
+    }
+
+    /// Spawns a task that belongs to this node. The task must end by itself when the node stops.
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.0.platform.spawn(Box::pin(task));
     }
 
     /// Runs `f` in the node's task with mutable access to the protocol, and returns its result. `f` must not block.
@@ -217,8 +220,9 @@ impl<P: Stack, E: SubscriberEvent> Handle<P, E> {
     /// # Cancel safety
     /// The change may or may not have been applied.
     pub async fn set_encryption(&self, encrypt: Encrypt, keys: Option<KeyRing>) -> Result<(), CallError> {
+        let process = Process { session: self.record().session(), platform: Arc::clone(self.platform()) };
         let encryption = match keys {
-            Some(keys) => encrypt.encryption_config(keys, self.record().session()),
+            Some(keys) => encrypt.encryption_config(keys, process),
             None if encrypt == Encrypt::Off => None,
             None => return Err(CallError::NoKey),
         };
@@ -335,7 +339,7 @@ impl<P: Stack, E: SubscriberEvent> Handle<P, E> {
     /// # Cancel safety
     /// The node stops regardless.
     pub async fn stop(&self) {
-        self.0.task.abort();
+        self.0.task.cancel();
         // The task's end of the channel is dropped after its sockets.
         self.0.commands.0.closed().await;
         let _ = timeout(DISK_FLUSH_TIMEOUT, self.0.disk.closed()).await;
@@ -352,6 +356,10 @@ impl<P: Stack> Clone for CommandSender<P> {
 }
 
 impl<P: Stack> CommandSender<P> {
+    pub(super) fn new(queue: mpsc::Sender<ControlMessage<P>>) -> Self {
+        CommandSender(queue, runtime::Handle::current())
+    }
+
     pub(crate) async fn call<R: Send + 'static>(
         &self,
         f: impl FnOnce(&mut Node<P>, Now) -> R + Send + 'static,
@@ -380,9 +388,3 @@ impl<P: Stack> CommandSender<P> {
 }
 
 type ErasedCall<P> = Box<dyn FnOnce(&mut Node<P>, Now) -> Box<dyn Any + Send> + Send>;
-
-impl<P: Stack, E: SubscriberEvent> Drop for Inner<P, E> {
-    fn drop(&mut self) {
-        self.task.abort();
-    }
-}

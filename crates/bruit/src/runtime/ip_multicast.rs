@@ -88,6 +88,7 @@ mod tests {
     use crate::runtime::interfaces::Interfaces;
     use crate::runtime::sockets::Sockets;
     use crate::runtime::test_namespace::isolated;
+    use crate::runtime::transport::Transport;
     use std::net::SocketAddr;
 
     #[tokio::test]

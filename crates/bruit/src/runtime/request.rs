@@ -3,13 +3,13 @@
 use crate::runtime::driver::Stack;
 use crate::runtime::handle::CommandSender;
 use crate::runtime::task::ControlMessage;
+#[cfg(any(feature = "kv", feature = "ring", feature = "service"))]
+use crate::runtime::watch;
 use crate::types::error::Stopped;
 use bruit_node::Node;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use tokio::sync::oneshot;
-#[cfg(any(feature = "kv", feature = "ring", feature = "service"))]
-use tokio::sync::watch;
 
 type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send + Sync>>;
 

@@ -1,12 +1,13 @@
 //! Resolves the names of seeds, and remembers which name led to each address.
 
+use crate::runtime::platform::{self, BoxFuture};
 use crate::runtime::sockets;
+use crate::types::address;
 use bruit_node::MAX_CONTACTS;
 use std::collections::VecDeque;
 use std::fmt;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
-use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
@@ -17,6 +18,7 @@ pub(crate) const LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);
 /// A node through which this one tried to join.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Contact {
     /// The contact's address.
     pub address: SocketAddr,
@@ -110,7 +112,7 @@ impl From<io::Result<Vec<SocketAddr>>> for Lookup {
     }
 }
 
-/// Resolves a seed: a `host:port` or, with the feature `srv`, a DNS SRV name such as `_bruit._udp.example.org`. If only some
+/// Resolves a seed: a host with an optional port, 7946 by default, or, with the feature `srv`, a DNS SRV name such as `_bruit._udp.example.org`. If only some
 /// targets of a service resolve, their addresses are returned.
 ///
 /// # Errors
@@ -123,22 +125,27 @@ pub async fn resolve(seed: &str) -> io::Result<Vec<SocketAddr>> {
     lookup(seed.into(), Instant::now() + LOOKUP_TIMEOUT).await.into_result()
 }
 
-/// Boxed, so that the resolver is compiled in this crate instead of the caller's.
-fn lookup(seed: String, deadline: Instant) -> Pin<Box<dyn Future<Output = Lookup> + Send>> {
-    Box::pin(async move {
-        #[cfg(feature = "srv")]
-        if crate::runtime::srv::is_service(&seed) {
-            return crate::runtime::srv::lookup(&seed, deadline).await;
-        }
-        let found = Lookup::before(deadline, sockets::resolve(&seed)).await;
-        #[cfg(feature = "srv")]
-        if found.as_ref().is_err_and(|error| error.kind() == ErrorKind::NotFound)
-            && let Err(failure) = Lookup::before(deadline, crate::runtime::srv::confirm_missing(&seed)).await
-        {
-            return Err(failure).into();
-        }
-        found.into()
-    })
+fn lookup(seed: String, deadline: Instant) -> BoxFuture<Lookup> {
+    match address::seed(&seed) {
+        Ok(seed) => platform::current().lookup(seed, deadline),
+        Err(invalid) => Box::pin(std::future::ready(Err(io::Error::new(ErrorKind::InvalidInput, invalid)).into())),
+    }
+}
+
+/// Resolves a seed with the operating system's resolver or its name servers.
+pub(super) async fn ask_system(seed: String, deadline: Instant) -> Lookup {
+    #[cfg(feature = "srv")]
+    if crate::runtime::srv::is_service(&seed) {
+        return crate::runtime::srv::lookup(&seed, deadline).await;
+    }
+    let found = Lookup::before(deadline, sockets::resolve(&seed)).await;
+    #[cfg(feature = "srv")]
+    if found.as_ref().is_err_and(|error| error.kind() == ErrorKind::NotFound)
+        && let Err(failure) = Lookup::before(deadline, crate::runtime::srv::confirm_missing(&seed)).await
+    {
+        return Err(failure).into();
+    }
+    found.into()
 }
 
 /// Resolves seeds concurrently, and returns their outcomes in order.

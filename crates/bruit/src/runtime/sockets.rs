@@ -4,11 +4,14 @@ mod overflow;
 
 use crate::runtime::interfaces::source_for;
 use crate::runtime::ip_multicast;
+use crate::runtime::platform::BoxFuture;
+use crate::runtime::transport::{SocketKind, Stream, Transport};
 use crate::types::error::StartError;
 use overflow::Overflow;
 use socket2::{Domain, Protocol, Socket, Type};
 use std::io::{Error, ErrorKind, Result};
 use std::net::{IpAddr, SocketAddr};
+use std::task::{Context, Poll};
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket};
 
 /// Attempts to find an ephemeral port that is free for both UDP and TCP.
@@ -25,28 +28,12 @@ pub(crate) struct Sockets {
     pub(crate) udp: UdpSocket,
     pub(crate) tcp: TcpListener,
     /// Receives the datagrams of the multicast group, if there is one.
-    pub(crate) group: Option<UdpSocket>,
+    group: Option<UdpSocket>,
     local: SocketAddr,
     overflow: Overflow,
 }
 
 impl Sockets {
-    /// Makes the kernel answer or ignore attempts to connect. A host that answers them looks paused rather than cut off.
-    #[cfg(target_os = "linux")]
-    pub(crate) fn set_listening(&self, is_listening: bool) {
-        /// The BPF instruction `ret`. With zero it drops the packet.
-        const RETURN: u16 = 0x06;
-        let socket = socket2::SockRef::from(&self.tcp);
-        _ = if is_listening {
-            socket.detach_filter()
-        } else {
-            socket.attach_filter(&[socket2::SockFilter::new(RETURN, 0, 0, 0)])
-        };
-    }
-
-    #[cfg(not(target_os = "linux"))]
-    pub(crate) fn set_listening(&self, _: bool) {}
-
     /// Binds the first of the addresses that `address` resolves to and that can be bound.
     pub(crate) async fn bind(address: &str) -> std::result::Result<Sockets, StartError> {
         let mut last = None;
@@ -73,30 +60,10 @@ impl Sockets {
         Err(ErrorKind::AddrInUse.into())
     }
 
-    /// Joins a multicast group on the link of the bound address. Returns the address to send to.
-    pub(crate) fn join(&mut self, group: SocketAddr) -> std::result::Result<SocketAddr, StartError> {
-        let (listener, at) = ip_multicast::join(group, &self.udp, self.local)?;
-        self.group = Some(listener);
-        Ok(at)
-    }
-
-    /// The bound address.
-    pub(crate) fn local(&self) -> SocketAddr {
-        self.local
-    }
-
-    /// Whether IPv4 and IPv6 addresses can be reached.
-    pub(crate) fn families(&self) -> (bool, bool) {
-        (self.local.is_ipv4() || self.local.ip().is_unspecified(), self.local.is_ipv6())
-    }
-
-    /// Sends a datagram without waiting.
-    pub(crate) fn send(&mut self, bytes: &[u8], to: SocketAddr) -> Result<usize> {
-        let to = self.outward(to);
-        self.overflow.close_idle();
-        match self.udp.try_send_to(bytes, to) {
-            Err(error) if error.kind() == ErrorKind::WouldBlock => self.overflow.send(&self.udp, bytes, to),
-            sent => sent,
+    fn socket(&self, kind: SocketKind) -> Option<&UdpSocket> {
+        match kind {
+            SocketKind::Unicast => Some(&self.udp),
+            SocketKind::Multicast => self.group.as_ref(),
         }
     }
 
@@ -114,6 +81,72 @@ impl Sockets {
     }
 }
 
+impl Transport for Sockets {
+    fn local(&self) -> SocketAddr {
+        self.local
+    }
+
+    fn join(&mut self, group: SocketAddr) -> std::result::Result<SocketAddr, StartError> {
+        let (listener, at) = ip_multicast::join(group, &self.udp, self.local)?;
+        self.group = Some(listener);
+        Ok(at)
+    }
+
+    /// Until tokio has seen its first readiness event, a socket reports `WouldBlock` on send.
+    fn poll_writable(&self, cx: &mut Context<'_>) -> Poll<()> {
+        self.udp.poll_send_ready(cx).map(drop)
+    }
+
+    fn send(&mut self, bytes: &[u8], to: SocketAddr) -> Result<usize> {
+        let to = self.outward(to);
+        self.overflow.close_idle();
+        match self.udp.try_send_to(bytes, to) {
+            Err(error) if error.kind() == ErrorKind::WouldBlock => self.overflow.send(&self.udp, bytes, to),
+            sent => sent,
+        }
+    }
+
+    fn poll_readable(&mut self, cx: &mut Context<'_>, kind: SocketKind) -> Poll<()> {
+        self.socket(kind).map_or(Poll::Pending, |socket| socket.poll_recv_ready(cx).map(drop))
+    }
+
+    fn receive(&mut self, kind: SocketKind, buffer: &mut [u8]) -> Result<(usize, SocketAddr)> {
+        let (length, from) = self.socket(kind).ok_or(ErrorKind::WouldBlock)?.try_recv_from(buffer)?;
+        Ok((length, Sockets::inward(from)))
+    }
+
+    fn poll_accept(&mut self, cx: &mut Context<'_>) -> Poll<Result<(Stream, SocketAddr)>> {
+        self.tcp.poll_accept(cx).map_ok(|(socket, from)| (into_stream(socket), Sockets::inward(from)))
+    }
+
+    fn connect(&self, to: SocketAddr) -> BoxFuture<Result<Stream>> {
+        let local = self.local;
+        Box::pin(async move { connect(local, to).await.map(into_stream) })
+    }
+
+    #[cfg(target_os = "linux")]
+    fn set_listening(&mut self, is_listening: bool) {
+        /// The BPF instruction `ret`. With zero it drops the packet.
+        const RETURN: u16 = 0x06;
+        let socket = socket2::SockRef::from(&self.tcp);
+        _ = if is_listening {
+            socket.detach_filter()
+        } else {
+            socket.attach_filter(&[socket2::SockFilter::new(RETURN, 0, 0, 0)])
+        };
+    }
+
+    #[cfg(not(target_os = "linux"))]
+    fn set_listening(&mut self, _: bool) {}
+}
+
+fn into_stream(socket: TcpStream) -> Stream {
+    // Frames are written complete, so Nagle's algorithm would only delay them.
+    let _ = socket.set_nodelay(true);
+    let (reader, writer) = socket.into_split();
+    Stream { reader: Box::new(reader), writer: Box::new(writer) }
+}
+
 /// A link-local address without a scope is on the link of the bound address: ipv6(7), RFC 4007 section 6.
 fn on_link_of(local: SocketAddr, mut to: SocketAddr) -> SocketAddr {
     if let (SocketAddr::V6(to), SocketAddr::V6(local)) = (&mut to, local)
@@ -126,7 +159,7 @@ fn on_link_of(local: SocketAddr, mut to: SocketAddr) -> SocketAddr {
 }
 
 /// Connects from the bound address, so that firewall rules for that address also match streams.
-pub(crate) async fn connect(mut local: SocketAddr, to: SocketAddr) -> Result<TcpStream> {
+async fn connect(mut local: SocketAddr, to: SocketAddr) -> Result<TcpStream> {
     let socket = if to.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
     let to = on_link_of(local, to);
     let binds = !local.ip().is_unspecified() && local.is_ipv4() == to.is_ipv4();

@@ -9,12 +9,13 @@ use crate::runtime::disk::{Disk, Outcome};
 use crate::runtime::driver::{MapEvent, MapMismatch, Stack, SubscriberEvent};
 use crate::runtime::failures::{self, Circumstances};
 use crate::runtime::faults::{Direction, InjectedFaults, Partition};
-use crate::runtime::sockets::Sockets;
+use crate::runtime::platform::Platform;
 use crate::runtime::subscribers::Subscribers;
 use crate::runtime::traffic::Meter;
+use crate::runtime::transport::{SocketKind, Stream, Transport};
 use crate::runtime::write_ahead::WriteAhead;
 use bruit_node::{Node, Now, Output};
-use bruit_proto::{CloseReason, PeerId, StreamId, Time, Wall};
+use bruit_proto::{CloseReason, PeerId, StreamId, Time};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::future::{Future, poll_fn};
@@ -23,8 +24,7 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use std::time::{Duration, SystemTime};
-use tokio::net::{TcpStream, UdpSocket};
+use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, Sleep, sleep_until};
 use tracing::trace;
@@ -70,13 +70,6 @@ pub(crate) enum ControlMessage<P: Stack> {
     SetPacketLoss(u32),
 }
 
-/// One of the node's UDP sockets.
-#[derive(Clone, Copy)]
-enum SocketKind {
-    Unicast,
-    Multicast,
-}
-
 /// The input that starts a turn.
 enum Wake<P: Stack> {
     Packets,
@@ -85,12 +78,13 @@ enum Wake<P: Stack> {
     Stored(Outcome),
     Damaged,
     WrittenAhead,
-    Accepted(io::Result<(TcpStream, SocketAddr)>),
+    Accepted(io::Result<(Stream, SocketAddr)>),
     Deadline,
 }
 
 /// What the task uses besides its sockets.
 pub(crate) struct Resources<E: SubscriberEvent> {
+    pub(crate) platform: Arc<dyn Platform>,
     pub(crate) faults: InjectedFaults,
     pub(crate) disk: Disk,
     pub(crate) write_ahead: WriteAhead<E>,
@@ -100,7 +94,7 @@ pub(crate) struct Resources<E: SubscriberEvent> {
 
 pub(crate) struct Task<P: Stack, E: SubscriberEvent> {
     node: Node<P>,
-    sockets: Sockets,
+    sockets: Box<dyn Transport>,
     connections: ConnectionContext,
     streams: BTreeMap<StreamId, Connection>,
     reports: mpsc::Receiver<(StreamId, ConnectionEvent)>,
@@ -121,15 +115,15 @@ pub(crate) struct Task<P: Stack, E: SubscriberEvent> {
 
 impl<P: Stack, E: SubscriberEvent> Task<P, E> {
     pub(crate) fn new(
-        sockets: Sockets,
+        sockets: Box<dyn Transport>,
         node: Node<P>,
         commands: mpsc::Receiver<ControlMessage<P>>,
         hooks: Hooks<P, E>,
         resources: Resources<E>,
     ) -> Task<P, E> {
-        let Resources { faults, disk, write_ahead, subscribers, meter } = resources;
+        let Resources { platform, faults, disk, write_ahead, subscribers, meter } = resources;
         let (report_sender, reports) = mpsc::channel(EVENT_CAPACITY);
-        let connections = ConnectionContext { reports: report_sender, meter, local: sockets.local() };
+        let connections = ConnectionContext { reports: report_sender, meter, platform };
         let epoch = Instant::now();
         Task {
             node,
@@ -153,8 +147,7 @@ impl<P: Stack, E: SubscriberEvent> Task<P, E> {
 
     /// Runs the node until the last handle is dropped.
     pub(crate) async fn run(mut self) {
-        // Until tokio has seen its first readiness event, a socket reports `WouldBlock` on send.
-        let _ = self.sockets.udp.writable().await;
+        poll_fn(|cx| self.sockets.poll_writable(cx)).await;
         let now = self.now();
         self.node.report_failures();
         self.node.start(now);
@@ -228,24 +221,13 @@ impl<P: Stack, E: SubscriberEvent> Task<P, E> {
         }
     }
 
-    fn socket(&self, kind: SocketKind) -> Option<&UdpSocket> {
-        match kind {
-            SocketKind::Unicast => Some(&self.sockets.udp),
-            SocketKind::Multicast => self.sockets.group.as_ref(),
-        }
+    fn poll_packets(&mut self, cx: &mut Context<'_>, kind: SocketKind) -> Poll<Wake<P>> {
+        self.sockets.poll_readable(cx, kind).map(|()| Wake::Packets)
     }
 
-    fn poll_packets(&self, cx: &mut Context<'_>, kind: SocketKind) -> Poll<Wake<P>> {
-        self.socket(kind).map_or(Poll::Pending, |socket| socket.poll_recv_ready(cx).map(|_| Wake::Packets))
-    }
-
-    fn poll_accept(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<(TcpStream, SocketAddr)>> {
+    fn poll_accept(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<(Stream, SocketAddr)>> {
         self.accept_at = self.accept_at.filter(|at| Instant::now() < *at);
-        if self.accept_at.is_none() && self.faults.accepts_connections() {
-            self.sockets.tcp.poll_accept(cx)
-        } else {
-            Poll::Pending
-        }
+        if self.accept_at.is_none() && self.faults.accepts_connections() { self.sockets.poll_accept(cx) } else { Poll::Pending }
     }
 
     /// Reads a batch of packets. Returns whether more may be waiting.
@@ -254,9 +236,8 @@ impl<P: Stack, E: SubscriberEvent> Task<P, E> {
         BUFFER.with_borrow_mut(|buffer| {
             buffer.resize(RECEIVE_BUFFER_SIZE, 0);
             for _ in 0..MAX_PACKETS_PER_TURN {
-                let Some(socket) = self.socket(kind) else { return false };
-                match socket.try_recv_from(buffer) {
-                    Ok((n, from)) => self.receive_packet(now, kind, Sockets::inward(from), &buffer[..n]),
+                match self.sockets.receive(kind, buffer) {
+                    Ok((n, from)) => self.receive_packet(now, kind, from, &buffer[..n]),
                     Err(e) if e.kind() == ErrorKind::WouldBlock => return false,
                     // An ICMP error for an earlier send. The socket itself still works.
                     Err(_) => self.connections.meter.receive_errors.add(1),
@@ -325,12 +306,12 @@ impl<P: Stack, E: SubscriberEvent> Task<P, E> {
         is_bulk
     }
 
-    fn accept(&mut self, accepted: io::Result<(TcpStream, SocketAddr)>) -> bool {
+    fn accept(&mut self, accepted: io::Result<(Stream, SocketAddr)>) -> bool {
         let now = self.now();
         match accepted {
-            Ok((socket, from)) => match self.node.stream_accepted(now, Sockets::inward(from)) {
+            Ok((socket, from)) => match self.node.stream_accepted(now, from) {
                 Some(stream) => {
-                    let connection = self.connections.accepted(stream, socket, Sockets::inward(from));
+                    let connection = self.connections.accepted(stream, socket, from);
                     self.streams.insert(stream, connection);
                 }
                 None => self.connections.meter.streams_refused.add(1),
@@ -352,7 +333,10 @@ impl<P: Stack, E: SubscriberEvent> Task<P, E> {
                     self.send(to, &bytes);
                 }
                 Output::Dial { stream, to } => {
-                    let connection = self.connections.connect(stream, to, self.faults.blocks_connections(to));
+                    // Across an injected partition the attempt hangs until the node times it out.
+                    let is_blocked = self.faults.blocks_connections(to);
+                    let attempt = if is_blocked { Box::pin(std::future::pending()) } else { self.sockets.connect(to) };
+                    let connection = self.connections.connect(stream, to, attempt);
                     self.streams.insert(stream, connection);
                 }
                 Output::Write { stream, bytes } => {
@@ -449,8 +433,7 @@ impl<P: Stack, E: SubscriberEvent> Task<P, E> {
 
     fn now(&self) -> Now {
         let mono = Time(self.epoch.elapsed().as_micros() as u64);
-        let wall = SystemTime::UNIX_EPOCH.elapsed().map_or(0, |d| d.as_millis() as u64);
-        Now { mono, wall: Wall(wall) }
+        Now { mono, wall: self.connections.platform.wall_clock() }
     }
 }
 

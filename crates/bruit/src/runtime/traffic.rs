@@ -7,6 +7,7 @@ macro_rules! counters {
         /// A node's socket traffic since it started. Byte counts are UDP and TCP payload.
         #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
         #[non_exhaustive]
+        #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
         pub struct Traffic { $($(#[$doc])* pub $name: u64,)* }
 
         /// The atomic counters behind [`Traffic`].

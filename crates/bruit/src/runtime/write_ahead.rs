@@ -202,51 +202,92 @@ pub(crate) struct WriteAhead<E> {
     stall_logged: Option<Instant>,
 }
 
-struct Writer {
+/// The node's handle to the writer.
+pub(crate) struct Writer {
     slots: mpsc::Sender<Slot>,
     completed: Arc<AtomicU64>,
     progress: mpsc::Receiver<()>,
 }
 
-impl Writer {
-    fn spawn<W: FnMut(&[Slot])>(capacity: usize, make_write: impl FnOnce() -> W + Send + 'static) -> io::Result<Writer> {
-        let (slots, mut queue) = mpsc::channel(capacity);
-        let (wake, progress) = mpsc::channel(1);
-        let completed = Arc::new(AtomicU64::new(0));
-        let counter = Arc::clone(&completed);
-        std::thread::Builder::new().name("bruit-ahead".into()).spawn(move || {
-            let (mut write, mut batch) = (make_write(), Vec::new());
-            // After a timeout the batch is empty, which only checks the file.
-            while receive(&mut queue, &mut batch, capacity, VERIFY_INTERVAL) != Some(0) {
-                write(&batch);
-                counter.fetch_add(batch.len() as u64, Ordering::Release);
-                batch.clear();
-                // If the channel is full, the node will wake anyway.
-                let _ = wake.try_send(());
-            }
-        })?;
-        Ok(Writer { slots, completed, progress })
+/// The keys that the writer has yet to write.
+pub(crate) struct Backlog {
+    slots: mpsc::Receiver<Slot>,
+    completed: Arc<AtomicU64>,
+    progress: mpsc::Sender<()>,
+}
+
+impl Backlog {
+    fn complete(&self, keys: usize) {
+        self.completed.fetch_add(keys as u64, Ordering::Release);
+        // If the channel is full, the node will wake anyway.
+        let _ = self.progress.try_send(());
+    }
+
+    /// Returns the number of keys that must be kept.
+    pub(crate) fn capacity(&self) -> usize {
+        self.slots.max_capacity()
+    }
+
+    /// Waits for a key and passes it to `write`. Returns false once the node has stopped.
+    #[cfg(feature = "testkit")]
+    pub(crate) async fn write_next(&mut self, write: impl FnOnce(&[u8])) -> bool {
+        let Some(slot) = self.slots.recv().await else { return false };
+        if let Some(key) = decode(&slot) {
+            write(key);
+        }
+        self.complete(1);
+        true
     }
 }
 
-impl<E> WriteAhead<E> {
-    /// Starts the writer for a data directory. Without one, keys are dropped and notifications never wait.
-    /// `window` is the largest burst of keys.
-    pub(crate) fn start(dir: Option<(&Path, LogReporter)>, window: usize) -> io::Result<WriteAhead<E>> {
-        let Some((dir, reporter)) = dir else { return Ok(WriteAhead::with(None)) };
+impl Writer {
+    /// Starts the thread that writes the file of a data directory. `window` is the largest burst of keys.
+    pub(crate) fn to_file(dir: &Path, reporter: LogReporter, window: usize) -> io::Result<Writer> {
         let capacity = WINDOWS * window;
         let mut ring = RingFile::open(dir, capacity)?;
-        let writer = Writer::spawn(capacity, move || {
+        Writer::spawn(capacity, move || {
             ring.find_end();
             move |slots: &[Slot]| {
                 let outcome = reporter.watched("a write to the write-ahead file", || ring.store(slots));
                 reporter.report(outcome.err().as_ref());
             }
-        })?;
-        Ok(WriteAhead::with(Some(writer)))
+        })
     }
 
-    fn with(writer: Option<Writer>) -> WriteAhead<E> {
+    /// Creates a writer whose keys the caller stores.
+    #[cfg(feature = "testkit")]
+    pub(crate) fn with_backlog(window: usize) -> (Writer, Backlog) {
+        Writer::channel(WINDOWS * window)
+    }
+
+    fn channel(capacity: usize) -> (Writer, Backlog) {
+        let (slots, queue) = mpsc::channel(capacity);
+        let (wake, progress) = mpsc::channel(1);
+        let completed = Arc::new(AtomicU64::new(0));
+        let backlog = Backlog { slots: queue, completed: Arc::clone(&completed), progress: wake };
+        (Writer { slots, completed, progress }, backlog)
+    }
+
+    fn spawn<W: FnMut(&[Slot])>(capacity: usize, make_write: impl FnOnce() -> W + Send + 'static) -> io::Result<Writer> {
+        let (writer, mut backlog) = Writer::channel(capacity);
+        std::thread::Builder::new().name("bruit-ahead".into()).spawn(move || {
+            let mut write = make_write();
+            let mut batch = Vec::new();
+            let limit = backlog.capacity();
+            // After a timeout the batch is empty, which only checks the file.
+            while receive(&mut backlog.slots, &mut batch, limit, VERIFY_INTERVAL) != Some(0) {
+                write(&batch);
+                backlog.complete(batch.len());
+                batch.clear();
+            }
+        })?;
+        Ok(writer)
+    }
+}
+
+impl<E> WriteAhead<E> {
+    /// Without a writer, keys are dropped and notifications never wait.
+    pub(crate) fn with(writer: Option<Writer>) -> WriteAhead<E> {
         let max_held = writer.as_ref().map_or(0, |writer| HELD_PER_KEY * writer.slots.max_capacity());
         WriteAhead { writer, submitted: 0, held: VecDeque::new(), max_held, is_stalled: false, stall_logged: None }
     }

@@ -22,6 +22,7 @@ impl Cluster<Full> {
     /// # Panics
     /// Panics if the node was killed.
     pub fn leave(&mut self, i: u32) {
+        self.check_node(i);
         if !self.departures.stopped.contains_key(&i) {
             self.depart(i, DEFAULT_HANDOVER_TIMEOUT, false);
         }

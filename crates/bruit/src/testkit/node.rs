@@ -31,7 +31,8 @@ impl Cluster<Full> {
     /// # Panics
     /// Panics if the cluster has no such node.
     pub fn node(&mut self, i: u32) -> SimNode<'_> {
-        assert!(i < self.world().len(), "the cluster has no node {i}");
+        self.check_node(i);
+        self.world();
         SimNode { cluster: self, index: i }
     }
 }
@@ -54,7 +55,8 @@ impl SimNode<'_> {
     ///
     /// # Panics
     /// Panics if the cluster was created by [`Cluster::with_protocol`] and has no features.
-    pub fn send_to(&mut self, member: PeerId, payload: impl AsRef<[u8]>) -> Result<(), CallError> {
+    pub fn send_to(&mut self, member: impl Into<PeerId>, payload: impl AsRef<[u8]>) -> Result<(), CallError> {
+        let member = member.into();
         self.send(member, APPLICATION_PORT, payload.as_ref())
     }
 

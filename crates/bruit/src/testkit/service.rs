@@ -31,6 +31,7 @@ impl Cluster<Full> {
     /// Panics if the cluster was created by [`Cluster::with_protocol`] and has no features. Too many services cause a panic when
     /// the node starts.
     pub fn set_initial_services(&mut self, i: u32, services: impl IntoIterator<Item = Service>) {
+        self.check_node(i);
         let assembly = self.assembly.as_ref().expect("the cluster was created by `Cluster::new`");
         assembly.borrow_mut().services.insert(bruit_sim::id(i), services.into_iter().collect());
     }

@@ -220,7 +220,7 @@ pub enum JoinError {
 }
 
 /// An error from a call to a running node. Unless a variant states otherwise, the call had no effect.
-#[derive(Debug, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CallError {
     /// The named operation requires full membership, but the node uses partial membership.

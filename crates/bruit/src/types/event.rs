@@ -10,8 +10,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// A change in the cluster, as observed by the local node. [`Node::events`](crate::Node::events) subscribes to these.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Serialize), serde(rename_all = "snake_case"))]
 pub enum Event {
     /// A member joined or recovered.
     Up(Member),

@@ -4,11 +4,20 @@ use bruit_stacks::kv::{Durability, Version};
 
 /// The result of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Written {
     /// The new version of every key in the write.
     pub version: Version,
     /// The number of nodes that have stored the write, on disk or, if they have no data directory, in memory.
+    #[cfg_attr(feature = "serde", serde(rename = "durability"))]
     pub safe: Durability,
+}
+
+impl Written {
+    /// Returns the number of nodes that have stored the write, [`safe`](Written::safe).
+    pub fn durability(&self) -> Durability {
+        self.safe
+    }
 }
 
 /// A request that contradicts itself or is ambiguous. Nothing was written.

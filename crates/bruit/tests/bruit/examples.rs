@@ -38,10 +38,10 @@ fn testkit() {
 }
 
 #[test]
-fn examples_are_at_most_80_lines() {
+fn single_file_examples_are_at_most_80_lines() {
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/examples");
-    for file in std::fs::read_dir(folder).expect("examples") {
-        let path = file.expect("a file").path();
+    let paths = std::fs::read_dir(folder).expect("examples").map(|file| file.expect("a file").path());
+    for path in paths.filter(|path| path.is_file()) {
         let lines = std::fs::read_to_string(&path).expect("text").lines().count();
         assert!(lines <= 80, "{} has {lines} lines", path.display());
     }

@@ -1,59 +1,21 @@
 //! Parses `host:port` addresses in the forms that users commonly write.
 
 use super::fault::{Invalid, invalid};
-use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use bruit::address::InvalidAddress;
+use std::net::{IpAddr, SocketAddr};
 
-/// The default gossip port.
-pub(crate) const PORT: u16 = 7946;
+pub(crate) use bruit::address::DEFAULT_PORT as PORT;
+pub(super) use bruit::address::HostPort;
 
-/// A host and an optional port. An IPv6 address is enclosed in brackets.
-pub(super) type HostPort = (String, Option<u16>);
+impl From<InvalidAddress> for Invalid {
+    fn from(invalid: InvalidAddress) -> Invalid {
+        Invalid { message: invalid.message, help: Some(invalid.help) }
+    }
+}
 
-/// Parses `host` or `host:port`, with IPv6 addresses in brackets. A URL is reduced to its host and port.
+/// Parses `host` or `host:port`.
 pub(super) fn parse(text: &str) -> Result<HostPort, Invalid> {
-    let text = text.split_once("://").map_or(text, |url| url.1.trim_end_matches('/')).trim();
-    let (host, port) = match (text.starts_with('['), text.rsplit_once(':')) {
-        (true, _) if text.ends_with(']') => (text, None),
-        (false, None) => (text, None),
-        (_, Some((host, port))) => (host, Some(port.trim().parse::<u16>().map_err(|_| invalid_address(text))?)),
-        (true, None) => return Err(invalid_address(text)),
-    };
-    if host.is_empty() || port.is_none() && host.bytes().all(|b| b.is_ascii_digit()) {
-        return Err(invalid_address(text));
-    }
-    if host.starts_with('[') == host.ends_with(']') && (host.starts_with('[') || !host.contains(':')) {
-        return Ok((host.into(), port));
-    }
-    // In an IPv6 address without brackets, the digits after the last colon could be either a port or the last group.
-    if is_v6(text) {
-        return Err(ambiguous_ipv6(text, host, port));
-    }
-    if is_v6(host) { Ok((format!("[{host}]"), port)) } else { Err(invalid_address(text)) }
-}
-
-fn invalid_address(text: &str) -> Invalid {
-    let help = match text.strip_prefix(':').unwrap_or(text).parse::<u16>() {
-        Ok(port) => format!("{port} is only a port: add a host, as in 10.0.0.1:{port}"),
-        Err(_) => "expected an address such as 10.0.0.1:7946 or [::1]:7946".into(),
-    };
-    Invalid { message: format!("`{text}` is not host:port"), help: Some(help) }
-}
-
-/// Returns the error for an IPv6 address such as `2001:db8::a1:1001`, which can be read with or without a port.
-fn ambiguous_ipv6(text: &str, host: &str, port: Option<u16>) -> Invalid {
-    let bracketed = format!("[{text}]:{PORT}");
-    let help = match port.filter(|_| is_v6(host)) {
-        Some(port) => format!("write {bracketed} if it is an address without a port, [{host}]:{port} if {port} is the port"),
-        None => format!("write {bracketed}"),
-    };
-    Invalid {
-        message: format!("`{text}` is ambiguous: an IPv6 address needs brackets to separate it from the port"),
-        help: Some(help),
-    }
-}
-
-fn is_v6(text: &str) -> bool {
-    text.split('%').next().is_some_and(|ip| ip.parse::<Ipv6Addr>().is_ok())
+    Ok(bruit::address::parse(text)?)
 }
 
 /// Parses a host as an IP address. Returns `None` for a host name.
@@ -62,14 +24,9 @@ pub(super) fn ip(host: &str) -> Option<IpAddr> {
     bare.split('%').next()?.parse().ok()
 }
 
-/// Parses a seed: a host with an optional port, or a service name whose DNS SRV records provide the ports.
+/// Parses a seed, and adds the default port.
 pub(crate) fn seed(text: &str) -> Result<String, Invalid> {
-    let text = text.trim();
-    if text.starts_with('_') {
-        return Ok(text.into());
-    }
-    let (host, port) = parse(text)?;
-    Ok(format!("{host}:{}", port.unwrap_or(PORT)))
+    Ok(bruit::address::seed(text)?)
 }
 
 /// Parses an advertised address. A missing port becomes 0, which stands for the bound port.
@@ -101,7 +58,7 @@ pub(super) fn items(texts: &[String]) -> Result<Vec<&str>, Invalid> {
         if text.trim().is_empty() {
             return Err(invalid("empty address; remove it, or specify host:port"));
         }
-        items.extend(text.split(|c: char| c == ',' || c.is_whitespace()).filter(|item| !item.is_empty()));
+        items.extend(bruit::address::split(text));
     }
     Ok(items)
 }

@@ -122,7 +122,7 @@ pub(crate) fn log_filter(text: &str) -> Result<LogFilter, Invalid> {
         let level = if level.trim().eq_ignore_ascii_case("warning") { "warn" } else { one_of(level, &LEVELS)?.0 };
         Ok(if module.is_empty() { level.to_owned() } else { format!("{module}={level}") })
     };
-    let text = text.split(',').map(part).collect::<Result<Vec<_>, _>>()?.join(",");
+    let text = text.split(',').map(part).collect::<Result<Vec<_>, Invalid>>()?.join(",");
     let targets = with_renamed_targets(&text).parse().map_err(|_| invalid(format!("`{text}` is not a valid log filter")))?;
     Ok(LogFilter { text, targets })
 }

@@ -30,6 +30,7 @@ pub(super) fn versions_per_request(packet: usize) -> usize {
 
 /// The number of acknowledged copies of a write.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Durability {
     /// Copies on disk.
     pub disks: u32,

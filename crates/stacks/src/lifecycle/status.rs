@@ -5,6 +5,7 @@ use std::fmt;
 /// Where a node stands in its cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(rename_all = "snake_case"))]
 pub enum Phase {
     /// The node has not found its cluster, and has not determined that there is none.
     #[default]
@@ -49,6 +50,7 @@ impl fmt::Display for Phase {
 /// The reason why a node is not a [member](Phase::Member) of its cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(rename_all = "snake_case"))]
 pub enum Wait {
     /// The node has just started, and gives a cluster that knows it time to call. This ends within seconds.
     Listening,
@@ -91,6 +93,7 @@ impl std::error::Error for Wait {}
 /// A node's report on its lifecycle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Status {
     /// Where the node stands.
     pub phase: Phase,

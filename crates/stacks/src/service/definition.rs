@@ -17,6 +17,7 @@ pub const MAX_REASON_LEN: usize = 63;
 /// The status of an instance, as reported by its own node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(rename_all = "snake_case"))]
 pub enum Status {
     /// The instance serves requests.
     #[default]

@@ -140,6 +140,38 @@ impl RingSnapshot {
         Ok(self.route_to(owner))
     }
 
+    /// Returns the assignment of slots once all pending joins and leaves have completed.
+    ///
+    /// # Errors
+    /// Returns [`Unowned`] if no member will own any slots.
+    pub fn planned_ring(&self) -> Result<&Ring, Unowned> {
+        match &self.planned {
+            Some(planned) if planned.is_empty() => Err(Unowned::NobodyReady { joining: 0 }),
+            Some(planned) => Ok(planned),
+            None => self.ring(),
+        }
+    }
+
+    /// Returns the route to the member that will own `key` once all pending joins and leaves have completed.
+    ///
+    /// # Errors
+    /// Returns [`Unowned`] if no member will own any slots.
+    pub fn planned_route(&self, key: impl AsRef<[u8]>) -> Result<Route, Unowned> {
+        let owner = self.planned_ring()?.owner(slot(key)).expect("the ring is not empty");
+        Ok(self.route_to(owner))
+    }
+
+    /// Returns whether both snapshots plan the same assignment for the same processes. A member that has restarted has lost what
+    /// was handed over to it, so that counts as another plan.
+    pub fn has_same_plan(&self, other: &RingSnapshot) -> bool {
+        self.planned_ring() == other.planned_ring() && self.planned_processes().eq(other.planned_processes())
+    }
+
+    fn planned_processes(&self) -> impl Iterator<Item = (PeerId, u64)> {
+        let staying = self.members.iter().filter(|member| member.standing.stays());
+        staying.map(|member| (member.record.id(), member.record.session()))
+    }
+
     /// Returns the first `n` owners of `key`, or fewer if the ring has fewer members. They may include the local node, and are in
     /// distinct zones where possible.
     ///

@@ -76,7 +76,7 @@ pub(super) fn metadata() -> Value {
 struct Workspace {
     crates: BTreeSet<String>,
     edges: BTreeSet<Edge>,
-    /// Dependencies on crates outside the workspace.
+    /// Dependencies on crates outside the workspace, except optional ones on serde.
     external: BTreeSet<(String, String)>,
 }
 
@@ -94,6 +94,7 @@ fn workspace() -> Workspace {
             let (from, name, optional) = (short(package), text(&dependency["name"]), dependency["optional"] == true);
             match by_name.get(&name) {
                 Some(to) => drop(edges.insert(Edge { from, to: to.clone(), optional })),
+                None if optional && name == "serde" => {}
                 None => drop(external.insert((from, name))),
             }
         }

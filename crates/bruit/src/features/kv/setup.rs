@@ -90,6 +90,6 @@ impl Feature for Setup {
     }
 
     fn start(self: Box<Self>, node: &Node) {
-        tokio::spawn(lost::warn_of_losses(node));
+        node.handle().spawn(lost::warn_of_losses(node));
     }
 }

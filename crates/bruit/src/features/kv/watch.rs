@@ -3,6 +3,7 @@
 use super::{Cursor, Entry, PAGE, PAGE_BYTES, Version, Waiters, page};
 use crate::runtime::handle::CommandSender;
 use crate::runtime::request::{ChangeWaiter, Request};
+use crate::runtime::watch;
 use crate::types::error::Stopped;
 use bruit_stacks::Full;
 use bruit_stacks::kv::{Change, Kv};
@@ -13,14 +14,15 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, ready};
-use tokio::sync::watch;
 
 /// An event of a [`Watch`].
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(rename_all = "snake_case"))]
 pub enum WatchEvent {
     /// A key has a new value.
     Put(Entry),
     /// A key was deleted or has expired.
+    #[cfg_attr(feature = "serde", serde(rename = "deleted"))]
     Gone {
         /// The key.
         key: String,
@@ -31,6 +33,7 @@ pub enum WatchEvent {
     /// a key that does not is gone. Another `Gap` before [`WatchEvent::Caught`] restarts the snapshot.
     Gap,
     /// The snapshot is complete, and changes follow.
+    #[cfg_attr(feature = "serde", serde(rename = "caught_up"))]
     Caught,
 }
 

@@ -4,7 +4,8 @@ use super::router::{HandlerId, Router};
 use super::{Answer, Outcome, QueryError, QueryId, run_detached};
 use crate::node::Node;
 use crate::runtime::handle::CommandSender;
-use bruit_proto::{Time, Wall};
+use crate::runtime::platform::Platform;
+use bruit_proto::Time;
 use bruit_stacks::Full;
 use bruit_stacks::query::Request;
 use futures_core::Stream;
@@ -13,7 +14,7 @@ use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
@@ -31,6 +32,7 @@ pub struct Handler {
     commands: CommandSender<Full>,
     /// The origin of the node's monotonic clock, or slightly earlier.
     epoch: Instant,
+    platform: Arc<dyn Platform>,
 }
 
 impl Handler {
@@ -38,7 +40,14 @@ impl Handler {
         let (router, (sender, requests)) = (Arc::clone(node.query_router()), mpsc::channel(QUEUE_CAPACITY));
         let id = router.register(names, Box::new(move |request| sender.try_send(request).err().map(|_| Outcome::Busy)))?;
         let epoch = Instant::now() - node.handle().now().since(Time::ZERO);
-        Ok(Handler { id, router, requests, commands: node.handle().commands().clone(), epoch })
+        Ok(Handler {
+            id,
+            router,
+            requests,
+            commands: node.handle().commands().clone(),
+            epoch,
+            platform: Arc::clone(node.handle().platform()),
+        })
     }
 
     /// Waits for the next query. Returns `None` once the node has stopped.
@@ -52,7 +61,13 @@ impl Handler {
     }
 
     fn incoming(&self, request: Request) -> IncomingQuery {
-        IncomingQuery { request, epoch: self.epoch, router: Arc::clone(&self.router), commands: Some(self.commands.clone()) }
+        IncomingQuery {
+            request,
+            epoch: self.epoch,
+            platform: Arc::clone(&self.platform),
+            router: Arc::clone(&self.router),
+            commands: Some(self.commands.clone()),
+        }
     }
 }
 
@@ -91,6 +106,7 @@ impl fmt::Debug for Handler {
 pub struct IncomingQuery {
     request: Request,
     epoch: Instant,
+    platform: Arc<dyn Platform>,
     router: Arc<Router>,
     /// `None` once the query is answered.
     commands: Option<CommandSender<Full>>,
@@ -130,8 +146,7 @@ impl IncomingQuery {
 
     /// Returns the time until the deadline, or zero if it has passed. Time during which the machine was suspended counts.
     pub fn remaining(&self) -> Duration {
-        let wall = SystemTime::UNIX_EPOCH.elapsed().map_or(0, |elapsed| elapsed.as_millis() as u64);
-        self.request.deadline.remaining(Time::ZERO + self.epoch.elapsed(), Wall(wall))
+        self.request.deadline.remaining(Time::ZERO + self.epoch.elapsed(), self.platform.wall_clock())
     }
 
     /// Returns whether the asking node has cancelled the query. [Refuse](IncomingQuery::refuse) it then, unless it has started.

@@ -8,12 +8,12 @@ use crate::node::Node;
 use crate::node::extension::{Extension, Extensions, FeatureSettings};
 use crate::node::settings::Builder;
 use crate::runtime::driver::Local;
+use crate::runtime::watch;
 use crate::types::error::{CallError, StartError};
 use bruit_proto::{Context, PeerId, Tags};
 use bruit_stacks::Full;
 use bruit_stacks::Membership;
 use std::sync::Arc;
-use tokio::sync::watch;
 
 impl FeatureSettings {
     pub(crate) fn enable_ring(&mut self, config: Config) {

@@ -5,7 +5,9 @@ use super::{Config, RingSnapshot, Role};
 use crate::node::Node;
 use crate::node::member_watch::affects_members;
 use crate::runtime::handle::CommandSender;
+use crate::runtime::platform;
 use crate::runtime::subscribers::{Events, Subscribers};
+use crate::runtime::watch;
 use crate::types::event::Event;
 use bruit_proto::PeerId;
 use bruit_stacks::Full;
@@ -14,7 +16,6 @@ use bruit_stacks::swim::{Member, Status};
 use std::collections::BTreeSet;
 use std::mem::discriminant;
 use std::sync::Arc;
-use tokio::sync::watch;
 
 /// The tasks of a ring member whose node has not started yet.
 pub(super) struct Tasks {
@@ -35,8 +36,9 @@ impl Tasks {
 
     pub(super) fn spawn(self, node: &Node) {
         let commands = node.handle().commands().clone();
-        tokio::spawn(compute(commands, self.config, node.events(), self.snapshot, self.failed));
-        tokio::spawn(relay_health(self.role, Arc::clone(node.handle().subscribers())));
+        let computation = compute(commands, self.config, node.events(), self.snapshot, self.failed);
+        node.handle().spawn(async { _ = computation.await });
+        node.handle().spawn(relay_health(self.role, Arc::clone(node.handle().subscribers())));
     }
 }
 
@@ -91,10 +93,10 @@ async fn compute(
             // This takes some milliseconds, which would delay the other tasks of this thread.
             let config = Arc::clone(&config);
             let (next, config) =
-                tokio::task::spawn_blocking(move || (Arc::new(before.next(members, &config)), config)).await.ok()?;
+                platform::current().unblock(move || (Arc::new(before.next(members, &config)), config)).await.ok()?;
             let compared = Arc::clone(&next);
             commands.call(move |node, now| node.command(now, |full, _| full.compare_ring(&compared, &config))).await.ok()?;
-            snapshot.send(next).ok()?;
+            snapshot.send_replace(next);
         }
         while !affects_ring(&events.next().await?) {}
         // The next pass also covers the events that are already queued.
@@ -114,7 +116,7 @@ fn affects_ring(event: &Event) -> bool {
 /// Emits [`Event::Ring`] when the kind of health changes.
 async fn relay_health(mut role: watch::Receiver<Role>, subscribers: Arc<Subscribers<Event>>) {
     let mut reported = discriminant(&Role::default().health);
-    while let Ok(health) = role.wait_for(|role| discriminant(&role.health) != reported).await.map(|role| role.health.clone()) {
+    while let Ok(health) = role.wait_for(|role| discriminant(&role.health) != reported).await.map(|role| role.health) {
         reported = discriminant(&health);
         subscribers.publish(&Event::Ring(health));
     }

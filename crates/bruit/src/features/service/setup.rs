@@ -7,12 +7,12 @@ use crate::node::Node;
 use crate::node::extension::{Extension, Extensions, FeatureSettings};
 use crate::node::settings::Builder;
 use crate::runtime::driver::Local;
+use crate::runtime::watch;
 use crate::types::error::StartError;
 use bruit_stacks::service::check_initial;
 use bruit_stacks::{Full, Membership, state};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::watch;
 
 /// The latest catalog, or `None` while the node is not synced. The sender lives in the protocol stack, so the channel closes when
 /// the node stops.

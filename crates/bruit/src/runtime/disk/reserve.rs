@@ -1,7 +1,7 @@
 use super::files::create_private;
 use bruit_proto::mix;
 use std::fs::{self, File};
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, ErrorKind, Seek, SeekFrom, Write};
 use std::path::PathBuf;
 
 /// The number of bytes per write while the file grows.
@@ -26,11 +26,12 @@ impl Reserve {
     }
 
     pub(super) fn resize(&mut self, size: usize) -> io::Result<()> {
-        let mut file = match File::options().append(true).open(&self.path) {
+        // Windows denies truncating a file that is open for appending.
+        let mut file = match File::options().write(true).open(&self.path) {
             Err(error) if error.kind() == ErrorKind::NotFound => create_private(&self.path)?,
             file => file?,
         };
-        let before = usize::try_from(file.metadata()?.len()).unwrap_or(usize::MAX);
+        let before = usize::try_from(file.seek(SeekFrom::End(0))?).unwrap_or(usize::MAX);
         self.size = Some(before);
         if size < before {
             file.set_len(size as u64)?;

@@ -1,10 +1,10 @@
 use super::directory::is_displaced;
+use crate::runtime::watch;
 use crate::types::error::Stopped;
 use bruit_store::Damage;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
 /// An operation that takes longer than this counts as a failure. A disk that is merely busy takes a second or two.
@@ -13,6 +13,7 @@ pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// The state of a node's data directory. Without one, nothing is lost and nothing fails.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Storage {
     /// Batches that could not be written since the node started, plus the times that written data was found damaged. Protocols
     /// write again what still matters.
@@ -121,7 +122,7 @@ impl StorageMonitor {
         let mut state = self.0.clone();
         let known = state.borrow().damage.clone();
         let found = state.wait_for(|state| state.damage != known).await.map_err(|_| Stopped)?;
-        found.damage.clone().map(|(_, damage)| damage).ok_or(Stopped)
+        found.damage.map(|(_, damage)| damage).ok_or(Stopped)
     }
 
     pub(crate) async fn wait_for_failing(&self, failing: bool) -> Result<Storage, Stopped> {

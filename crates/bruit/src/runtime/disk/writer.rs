@@ -1,5 +1,6 @@
 use super::storage::LogReporter;
 use super::{DiskState, Outcome, QUEUE_CAPACITY, Queued};
+use crate::runtime::watch;
 use bruit_proto::{Batch, PersistError};
 use bruit_store::{Medium, Table};
 use std::io::{self, ErrorKind};
@@ -7,8 +8,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
 use std::thread::{self, Thread};
 use std::time::Duration;
+use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TryRecvError;
-use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
 /// The interval between checks whether a failing disk works again.
@@ -24,8 +25,8 @@ const COMPACTION_SLICE: Duration = Duration::from_millis(2);
 /// After an attempt to reclaim space fails, the next one waits this many times as long as that attempt took.
 const RECLAIM_BACKOFF: u32 = 9;
 
-/// The thread of one log.
-pub(super) struct Writer<M> {
+/// Writes one log.
+pub(crate) struct LogWriter<M> {
     pub(super) table: Table<M>,
     pub(super) queue: mpsc::Receiver<Queued>,
     pub(super) done: mpsc::Sender<Outcome>,
@@ -38,25 +39,30 @@ pub(super) struct Writer<M> {
     pub(super) reclaim_after: Instant,
 }
 
-impl<M: Medium> Writer<M> {
+impl<M: Medium> LogWriter<M> {
     /// Writes the queued batches, all in one record, until the node stops. Compaction runs in between, a slice at a time.
     pub(super) fn run(mut self) {
         let mut taken = Vec::new();
         while self.take(&mut taken) {
-            let receipts: Vec<_> = taken.iter().map(|queued| queued.receipt).collect();
-            let outcome = self.watched("a write", |writer| writer.write(std::mem::take(&mut taken)));
-            self.state.send_if_modified(|state| {
-                for error in outcome.iter().filter_map(|outcome| outcome.as_ref().err()) {
-                    state.lost += 1;
-                    state.logs[self.index].set_error(Some(error));
-                }
-                outcome.iter().any(Result::is_err)
-            });
-            for (receipt, outcome) in receipts.into_iter().zip(outcome) {
+            for outcome in self.commit(std::mem::take(&mut taken)) {
                 // The send fails only if the node has stopped.
-                let _ = self.done.blocking_send((receipt, outcome.map_err(|_| PersistError)));
+                let _ = self.done.blocking_send(outcome);
             }
         }
+    }
+
+    /// Writes batches, and reports any failure to the watchers of the disk.
+    fn commit(&mut self, taken: Vec<Queued>) -> Vec<Outcome> {
+        let receipts: Vec<_> = taken.iter().map(|queued| queued.receipt).collect();
+        let outcomes = self.watched("a write", |writer| writer.write(taken));
+        self.state.send_if_modified(|state| {
+            for error in outcomes.iter().filter_map(|outcome| outcome.as_ref().err()) {
+                state.lost += 1;
+                state.logs[self.index].set_error(Some(error));
+            }
+            outcomes.iter().any(Result::is_err)
+        });
+        receipts.into_iter().zip(outcomes.into_iter().map(|outcome| outcome.map_err(|_| PersistError))).collect()
     }
 
     /// Waits for batches, and returns false once the node has stopped. Small batches may still fit on a full disk, so it counts
@@ -64,7 +70,7 @@ impl<M: Medium> Writer<M> {
     fn take(&mut self, taken: &mut Vec<Queued>) -> bool {
         loop {
             // This comes first, or a log under constant load would never be compacted.
-            let is_compacting = self.watched("compaction", Writer::step);
+            let is_compacting = self.watched("compaction", LogWriter::step);
             let failing = self.state.borrow().logs[self.index].failing.is_some();
             if !is_compacting && !failing {
                 if let Some(count) = receive(&mut self.queue, taken, QUEUE_CAPACITY, VERIFY_INTERVAL) {
@@ -83,7 +89,7 @@ impl<M: Medium> Writer<M> {
                 Err(TryRecvError::Disconnected) => return false,
                 Err(TryRecvError::Empty) if failing && !is_compacting => {
                     thread::park_timeout(RETRY_INTERVAL);
-                    let probed = self.watched("a check for free space", Writer::probe);
+                    let probed = self.watched("a check for free space", LogWriter::probe);
                     self.report(probed);
                 }
                 Err(TryRecvError::Empty) => {}
@@ -183,6 +189,32 @@ impl<M: Medium> Writer<M> {
     /// Publishes the outcome of a check.
     fn report(&self, outcome: io::Result<()>) {
         self.state.send_if_modified(|state| state.logs[self.index].set_error(outcome.as_ref().err()));
+    }
+}
+
+/// For a medium that never blocks, which needs no thread.
+#[cfg(feature = "testkit")]
+impl<M: Medium> LogWriter<M> {
+    /// Waits for batches, and writes them after `latency`. Returns false once the node has stopped.
+    pub(crate) async fn write_next<F: Future<Output = ()>>(&mut self, latency: impl FnOnce() -> F) -> bool {
+        let mut taken = Vec::new();
+        if self.queue.recv_many(&mut taken, QUEUE_CAPACITY).await == 0 {
+            return false;
+        }
+        latency().await;
+        for outcome in self.commit(taken) {
+            let _ = self.done.send(outcome).await;
+        }
+        while self.step() {}
+        true
+    }
+
+    pub(crate) fn name(&self) -> &'static str {
+        [super::MAIN_LOG, super::SEPARATE_LOG][self.index]
+    }
+
+    pub(crate) fn medium_mut(&mut self) -> &mut M {
+        self.table.medium_mut()
     }
 }
 

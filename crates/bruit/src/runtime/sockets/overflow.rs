@@ -84,6 +84,7 @@ mod tests {
     use super::*;
     use crate::runtime::sockets::Sockets;
     use crate::runtime::test_namespace::isolated;
+    use crate::runtime::transport::Transport;
     use tokio::time::timeout;
 
     #[tokio::test]

@@ -16,7 +16,6 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-const RESOLV_CONF: &str = "/etc/resolv.conf";
 const DNS_PORT: u16 = 53;
 
 /// The settings of resolv.conf that apply here. Unknown ones are ignored, and the bounds are those of the C library.
@@ -77,12 +76,27 @@ pub(super) struct Resolver {
 
 impl Resolver {
     /// Reads the system's configuration, which blocks.
+    #[cfg(not(windows))]
     pub(super) fn system() -> Result<Resolver> {
+        const RESOLV_CONF: &str = "/etc/resolv.conf";
         match std::fs::read(RESOLV_CONF) {
             Ok(text) => Resolver::new(Config::parse(&text)),
             Err(error) if error.kind() == ErrorKind::NotFound => Resolver::new(Config::parse(b"")),
             Err(error) => Err(Error::other(format!("cannot read {RESOLV_CONF}: {error}"))),
         }
+    }
+
+    /// Reads the name servers of the network adapters that are up, which blocks.
+    #[cfg(windows)]
+    pub(super) fn system() -> Result<Resolver> {
+        let adapters =
+            ipconfig::get_adapters().map_err(|error| Error::other(format!("cannot list the name servers: {error}")))?;
+        let running = adapters.iter().filter(|adapter| adapter.oper_status() == ipconfig::OperStatus::IfOperStatusUp);
+        // Windows lists the site-local addresses `fec0::/10` for an adapter without an IPv6 name server.
+        let is_placeholder = |ip: &IpAddr| matches!(ip, IpAddr::V6(ip) if ip.segments()[0] & 0xFFC0 == 0xFEC0);
+        let servers = running.flat_map(|adapter| adapter.dns_servers()).filter(|ip| !is_placeholder(ip));
+        let text: String = servers.map(|ip| format!("nameserver {ip}\n")).collect();
+        Resolver::new(Config::parse(text.as_bytes()))
     }
 
     pub(super) fn new(config: Config) -> Result<Resolver> {
@@ -130,7 +144,7 @@ impl Resolver {
     /// Queries the servers in turn until one answers.
     async fn query(&self, name: &Name, kind: RecordType) -> Result<Vec<RData>> {
         let (first, count) = (self.preferred.load(Ordering::Relaxed), self.clients.len());
-        let mut failure = Error::other(format!("{RESOLV_CONF} names no server"));
+        let mut failure = Error::other("no name server is configured");
         for i in (0..count * self.config.attempts as usize).map(|attempt| (first + attempt) % count) {
             let answer = match self.clients[i].lookup(name.clone(), kind).await {
                 Ok(lookup) => Ok(lookup.answers().iter().map(|record| record.data.clone()).collect()),

@@ -1,5 +1,6 @@
 use super::resolver::Config;
 use super::*;
+use crate::runtime::transport::Transport;
 use hickory_resolver::proto::op::{Message, ResponseCode};
 use hickory_resolver::proto::rr::rdata::A;
 use hickory_resolver::proto::rr::{Name, Record};

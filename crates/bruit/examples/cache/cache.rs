@@ -1,0 +1,178 @@
+//! A cache that is sharded over the hash ring. A key's value never changes, as with a content hash or a memoised result.
+//!
+//! Entries survive any joins and graceful shutdowns, also concurrent ones. A crash loses the entries that only that node had.
+
+use bruit::query::{Answer, Handler, IncomingQuery, Outcome, Query};
+use bruit::ring::{self, RingSnapshot, RingStatus, Route};
+use bruit::service::Service;
+use bruit::{Builder, Node, PeerId};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
+
+pub(crate) type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
+type Entries = BTreeMap<String, String>;
+
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(60);
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+/// A batch of entries, with every byte escaped, fits in one request.
+const MAX_ENTRY: usize = 512;
+const BATCH: usize = 8;
+
+#[derive(Clone)]
+pub(crate) struct Cache {
+    pub(crate) node: Node,
+    entries: Arc<Mutex<Entries>>,
+}
+
+impl Cache {
+    /// Starts in this order: answer requests, find the cluster, receive data, own slots, and only then attract clients.
+    pub(crate) async fn start(builder: Builder) -> Result<Cache> {
+        let node = builder.ring(ring::Config::default()).start().await?;
+        let cache = Cache { node, entries: Arc::default() };
+        tokio::spawn(cache.clone().serve(cache.node.handle_queries(["get", "store", "rebalance"])?));
+        tokio::spawn(cache.clone().keep_balanced());
+        cache.node.wait_for_cluster(HANDOVER_TIMEOUT).await?;
+        timeout(HANDOVER_TIMEOUT, cache.receive_share()).await??;
+        cache.node.ring().set_status(RingStatus::Ready).await?;
+        cache.node.services().register(Service::new("cache", cache.node.local_addr().port())?).await?;
+        Ok(cache)
+    }
+
+    /// Stops in the reverse order. Returns whether all entries were handed over.
+    pub(crate) async fn shut_down(self) -> Result<bool> {
+        self.node.services().deregister("cache").await?;
+        let is_complete = self.node.ring().hand_over(HANDOVER_TIMEOUT, |plan| self.transfer(plan)).await?;
+        self.node.leave().await?;
+        Ok(is_complete)
+    }
+
+    /// Writes go to the planned owner, so that none arrives at a node that has already handed its data over.
+    pub(crate) async fn put(&self, key: &str, value: &str) -> Result<()> {
+        if key.len() + value.len() > MAX_ENTRY {
+            return Err(format!("an entry has at most {MAX_ENTRY} bytes").into());
+        }
+        let owner = self.node.ring().snapshot()?.planned_route(key)?;
+        self.send(self.name_of(&owner), &[(key.into(), value.into())]).await
+    }
+
+    /// During a change, an entry is at its current or at its planned owner.
+    pub(crate) async fn get(&self, key: &str) -> Result<Option<String>> {
+        let ring = self.node.ring().snapshot()?;
+        let mut owners = vec![ring.route(key)?, ring.planned_route(key)?];
+        owners.dedup();
+        for owner in owners {
+            let answer = self.node.request(self.name_of(&owner), "get", key, REQUEST_TIMEOUT).await?;
+            if let Some(value) = serde_json::from_slice(&answer.output)? {
+                return Ok(Some(value));
+            }
+        }
+        Ok(None)
+    }
+
+    async fn serve(self, mut requests: Handler) {
+        while let Some(request) = requests.next().await {
+            let cache = self.clone();
+            tokio::spawn(async move {
+                let answer = cache.answer(&request).await;
+                request.answer(answer.map_or_else(|error| Answer::error(error.to_string()), Answer::ok));
+            });
+        }
+    }
+
+    async fn answer(&self, request: &IncomingQuery) -> Result<Vec<u8>> {
+        match request.name() {
+            "get" => return Ok(serde_json::to_vec(&self.entries().get(str::from_utf8(request.payload())?))?),
+            "store" => self.store(serde_json::from_slice(request.payload())?)?,
+            _ => {
+                let plan = self.node.ring().snapshot()?;
+                if plan.get(PeerId::named(request.from())).is_none() || !self.transfer(plan).await {
+                    return Err("the handover is not complete".into());
+                }
+            }
+        }
+        Ok(Vec::new())
+    }
+
+    /// A node that is leaving refuses entries. It checks that under the lock, so its own transfer cannot miss any.
+    fn store(&self, received: Vec<(String, String)>) -> Result<()> {
+        let mut entries = self.entries();
+        if !self.node.ring().role()?.wanted.stays() {
+            return Err("this node is leaving".into());
+        }
+        entries.extend(received);
+        Ok(())
+    }
+
+    /// Asks all members for the entries that this node will own, until each has sent them.
+    async fn receive_share(&self) -> Result<()> {
+        loop {
+            let mut replies = self.node.query(Query::new("rebalance").timeout(REQUEST_TIMEOUT)).await?;
+            let mut is_complete = true;
+            while let Some(reply) = replies.next().await {
+                is_complete &= matches!(reply.outcome, Outcome::Ok(_) | Outcome::NoHandler);
+            }
+            if is_complete {
+                return Ok(());
+            }
+            sleep(RETRY_INTERVAL).await;
+        }
+    }
+
+    /// Copies each entry to its planned owner. Returns whether all were accepted.
+    async fn transfer(&self, plan: Arc<RingSnapshot>) -> bool {
+        let entries = self.entries().clone();
+        self.send_to_owners(&plan, entries).await.is_ok()
+    }
+
+    /// Passes on the entries that this node neither owns nor will own, such as those from a writer with an outdated ring.
+    async fn keep_balanced(self) -> Result<()> {
+        while self.node.is_running() {
+            sleep(RETRY_INTERVAL).await;
+            let ring = self.node.ring().snapshot()?;
+            let mut strays = self.entries().clone();
+            strays.retain(|key, _| ring.route(key) != Ok(Route::Here) && ring.planned_route(key) != Ok(Route::Here));
+            let is_delivered = self.send_to_owners(&ring, strays.clone()).await.is_ok();
+            // Only while no change is pending, because the receiver of a handover can still crash.
+            let mut entries = self.entries();
+            let now = self.node.ring().snapshot()?;
+            if is_delivered && now.has_same_plan(&ring) && now.moves(1).is_empty() {
+                entries.retain(|key, _| !strays.contains_key(key));
+            }
+        }
+        Ok(())
+    }
+
+    async fn send_to_owners(&self, plan: &RingSnapshot, entries: Entries) -> Result<()> {
+        let mut by_owner: BTreeMap<String, Vec<(String, String)>> = BTreeMap::new();
+        for (key, value) in entries {
+            if let Route::To(owner) = plan.planned_route(&key)? {
+                by_owner.entry(owner.name().into()).or_default().push((key, value));
+            }
+        }
+        for (owner, entries) in by_owner {
+            for batch in entries.chunks(BATCH) {
+                self.send(&owner, batch).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn send(&self, owner: &str, batch: &[(String, String)]) -> Result<()> {
+        self.node.request(owner, "store", serde_json::to_vec(batch)?, REQUEST_TIMEOUT).await?;
+        Ok(())
+    }
+
+    fn name_of<'a>(&'a self, route: &'a Route) -> &'a str {
+        match route {
+            Route::Here => self.node.name(),
+            Route::To(owner) => owner.name(),
+        }
+    }
+
+    pub(crate) fn entries(&self) -> MutexGuard<'_, Entries> {
+        self.entries.lock().expect("no holder of the lock panics")
+    }
+}

@@ -1,0 +1,111 @@
+//! The test's handle to a simulated host.
+
+use super::fabric::address_of;
+use super::machine::Machine;
+use std::fmt;
+use std::net::IpAddr;
+use tokio::task::{JoinHandle, yield_now};
+
+/// A simulated machine with an address and a disk, returned by [`Network::host`](super::Network::host).
+///
+/// A node that is started inside [`run`](Host::run) or [`spawn`](Host::spawn) belongs to the host, and can then be used from
+/// anywhere in the test. It takes any [`Builder`](crate::Builder) setting:
+///
+/// * Binding `0.0.0.0`, `[::]` or `127.0.0.1` binds the host's [address](Host::address). No encryption key is required.
+/// * A [data directory](crate::Builder::data_dir) is on the host's simulated disk. A key file is read from the real one.
+/// * Other hosts are seeds by their name or [alias](Host::add_alias).
+///
+/// Only the node's own I/O is simulated. Your program's sockets, and those of `ring::forward`, are not.
+#[derive(Clone)]
+pub struct Host {
+    machine: Machine,
+    name: String,
+}
+
+impl Host {
+    pub(super) fn new(machine: Machine) -> Host {
+        let name = machine.with_state(|host| host.name.clone());
+        Host { machine, name }
+    }
+
+    /// Returns the host's name.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Returns the host's address.
+    pub fn address(&self) -> IpAddr {
+        address_of(self.machine.index)
+    }
+
+    /// Adds a DNS name for the host. Several hosts can share one. An SRV name, which starts with `_`, leads to port 7946.
+    pub fn add_alias(&self, name: &str) {
+        self.machine.with_state(|host| host.aliases.push(name.into()));
+    }
+
+    /// Runs a future on this host, such as the start of your program, and returns its output.
+    ///
+    /// # Cancel safety
+    /// The future is dropped.
+    pub fn run<F: Future>(&self, future: F) -> impl Future<Output = F::Output> + use<F> {
+        self.machine.clone().run(future)
+    }
+
+    /// Spawns a task on this host. Unlike a task of `tokio::spawn`, it is paused with the host, is cancelled by a crash, and fails
+    /// the test if it panics.
+    pub fn spawn<F: Future<Output: Send> + Send + 'static>(&self, future: F) -> JoinHandle<F::Output> {
+        self.machine.spawn_task(future)
+    }
+
+    /// Kills the host's nodes and [spawned](Host::spawn) tasks. Their ports refuse connections, and writes that the disk has not
+    /// confirmed are lost. Other tasks that use these nodes receive [`Stopped`](crate::Stopped).
+    ///
+    /// To restart a node, start it again. For a host that goes silent, also [partition](super::Network::partition) it.
+    ///
+    /// # Cancel safety
+    /// The host crashes regardless, but its ports may still be in use.
+    pub async fn crash(&self) {
+        let tasks = self.machine.with_state(|host| std::mem::take(&mut host.tasks));
+        for task in &tasks {
+            task.abort();
+        }
+        self.resume();
+        while !tasks.iter().all(|task| task.is_finished()) {
+            yield_now().await;
+        }
+    }
+
+    /// [Crashes](Host::crash) the host and erases its disk.
+    ///
+    /// # Cancel safety
+    /// The host crashes, and may keep its disk.
+    pub async fn wipe(&self) {
+        self.crash().await;
+        self.machine.with_state(|host| host.directories.clear());
+    }
+
+    /// Suspends the host's nodes and spawned tasks until [`resume`](Host::resume), as a long garbage collection or `SIGSTOP`
+    /// would. The host still accepts connections and buffers packets. Calls to its nodes wait.
+    pub fn pause(&self) {
+        self.machine.with_state(|host| _ = host.paused.get_or_insert_default());
+    }
+
+    /// Ends a [pause](Host::pause).
+    pub fn resume(&self) {
+        for task in self.machine.with_state(|host| host.paused.take()).unwrap_or_default() {
+            task.wake();
+        }
+    }
+}
+
+impl AsRef<str> for Host {
+    fn as_ref(&self) -> &str {
+        &self.name
+    }
+}
+
+impl fmt::Debug for Host {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Host").field("name", &self.name).field("address", &self.address()).finish()
+    }
+}

@@ -1,0 +1,80 @@
+//! Handovers during concurrent changes of the ring. The example `cache` tests them with data.
+#![cfg(all(feature = "testkit", feature = "kv", feature = "ring"))]
+
+use crate::network::{SECOND, start, start_all};
+use bruit::ring::{RingSnapshot, RingStatus};
+use bruit::testkit::for_each_seed;
+use bruit::{Builder, Node};
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex};
+use tokio::time::sleep;
+
+fn ready(builder: Builder) -> Builder {
+    builder.ring(Default::default()).ring_status(RingStatus::Ready)
+}
+
+/// Returns the names of the members that receive slots from `node`, joined into one string.
+fn receivers(node: &Node, plan: &RingSnapshot) -> String {
+    let moves = plan.moves(1).into_iter().filter(|moved| moved.from == Some(node.name().into()));
+    moves.map(|moved| plan.get(moved.to).unwrap().name()).collect::<BTreeSet<_>>().into_iter().collect()
+}
+
+#[test]
+fn nodes_that_leave_together_plan_nothing_for_each_other() {
+    for_each_seed(0..4, async |network| {
+        let [_a, _b, c, d] = start_all(&network, ready).await;
+        network.set_packet_loss(0.05);
+        let leave = async |node: &Node| {
+            let check = |plan: Arc<RingSnapshot>| async move { assert_eq!(receivers(node, &plan), "ab") };
+            node.ring().leave(5 * SECOND, check).await
+        };
+        assert_eq!(tokio::join!(leave(&c), leave(&d)), (Ok(true), Ok(true)));
+    });
+}
+
+#[test]
+fn a_transfer_runs_again_after_each_change_of_the_plan() {
+    for_each_seed(0..2, async |network| {
+        let [a, b, _c, _d] = start_all(&network, ready).await;
+        let plans = Mutex::new(Vec::new());
+        let transfer = |plan: Arc<RingSnapshot>| {
+            plans.lock().unwrap().push(receivers(&b, &plan));
+            async {
+                sleep(20 * SECOND).await;
+                true
+            }
+        };
+        let changes = async {
+            sleep(2 * SECOND).await;
+            let e = start(&network, "e", ready).await;
+            sleep(2 * SECOND).await;
+            network.host("c").crash().await;
+            sleep(10 * SECOND).await;
+            a.ring().set_status(RingStatus::Leaving).await.unwrap();
+            sleep(2 * SECOND).await;
+            network.host("d").crash().await;
+            (e, start(&network, "d", ready).await)
+        };
+        let ring = b.ring();
+        let (outcome, _nodes) = tokio::join!(ring.hand_over(120 * SECOND, transfer), changes);
+        assert_eq!(outcome, Ok(true));
+        let plans = plans.into_inner().unwrap();
+        assert_eq!(plans[..4], ["acd", "acde", "ade", "de"]);
+        assert!(plans.len() > 4 && plans.last().unwrap() == "de", "the restarted receiver is served again: {plans:?}");
+    });
+}
+
+#[test]
+fn slots_are_given_up_if_every_transfer_fails() {
+    for_each_seed(0..1, async |network| {
+        let [_a, b] = start_all(&network, ready).await;
+        let mut attempts = 0;
+        let transfer = |_| {
+            attempts += 1;
+            async { false }
+        };
+        assert_eq!(b.ring().hand_over(2 * SECOND, transfer).await, Ok(false));
+        assert!(attempts > 4);
+        assert_eq!(b.ring().role().unwrap().wanted, RingStatus::Left);
+    });
+}
