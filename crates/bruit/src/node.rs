@@ -300,6 +300,21 @@ impl Node {
         self.handle.stop().await;
     }
 
+    /// Spawns a task on the current runtime that is cancelled when this node stops. In a simulation it belongs to the node's host:
+    /// it is paused with it, and fails the test if it panics.
+    ///
+    /// A task that holds a clone of the node keeps it running until [`stop`](Node::stop) or [`leave`](Node::leave).
+    pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) -> tokio::task::AbortHandle {
+        let commands = self.handle.commands().clone();
+        self.handle.platform().spawn(Box::pin(async move {
+            tokio::select! {
+                biased;
+                () = commands.0.closed() => {}
+                () = task => {}
+            }
+        }))
+    }
+
     /// Returns whether the node is still running.
     pub fn is_running(&self) -> bool {
         self.handle.is_running()

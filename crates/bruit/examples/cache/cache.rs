@@ -32,8 +32,8 @@ impl Cache {
     pub(crate) async fn start(builder: Builder) -> Result<Cache> {
         let node = builder.ring(ring::Config::default()).start().await?;
         let cache = Cache { node, entries: Arc::default() };
-        tokio::spawn(cache.clone().serve(cache.node.handle_queries(["get", "store", "rebalance"])?));
-        tokio::spawn(cache.clone().keep_balanced());
+        cache.node.spawn(cache.clone().serve(cache.node.handle_queries(["get", "store", "rebalance"])?));
+        cache.node.spawn(cache.clone().keep_balanced());
         cache.node.wait_for_cluster(HANDOVER_TIMEOUT).await?;
         timeout(HANDOVER_TIMEOUT, cache.receive_share()).await??;
         cache.node.ring().set_status(RingStatus::Ready).await?;
@@ -75,7 +75,7 @@ impl Cache {
     async fn serve(self, mut requests: Handler) {
         while let Some(request) = requests.next().await {
             let cache = self.clone();
-            tokio::spawn(async move {
+            self.node.spawn(async move {
                 let answer = cache.answer(&request).await;
                 request.answer(answer.map_or_else(|error| Answer::error(error.to_string()), Answer::ok));
             });
@@ -127,20 +127,25 @@ impl Cache {
         self.send_to_owners(&plan, entries).await.is_ok()
     }
 
-    /// Passes on the entries that this node neither owns nor will own, such as those from a writer with an outdated ring.
-    async fn keep_balanced(self) -> Result<()> {
-        while self.node.is_running() {
+    async fn keep_balanced(self) {
+        loop {
             sleep(RETRY_INTERVAL).await;
-            let ring = self.node.ring().snapshot()?;
-            let mut strays = self.entries().clone();
-            strays.retain(|key, _| ring.route(key) != Ok(Route::Here) && ring.planned_route(key) != Ok(Route::Here));
-            let is_delivered = self.send_to_owners(&ring, strays.clone()).await.is_ok();
-            // Only while no change is pending, because the receiver of a handover can still crash.
-            let mut entries = self.entries();
-            let now = self.node.ring().snapshot()?;
-            if is_delivered && now.has_same_plan(&ring) && now.moves(1).is_empty() {
-                entries.retain(|key, _| !strays.contains_key(key));
-            }
+            // A failure is retried in the next round.
+            _ = self.pass_on_strays().await;
+        }
+    }
+
+    /// Passes on the entries that this node neither owns nor will own, such as those from a writer with an outdated ring.
+    async fn pass_on_strays(&self) -> Result<()> {
+        let ring = self.node.ring().snapshot()?;
+        let mut strays = self.entries().clone();
+        strays.retain(|key, _| ring.route(key) != Ok(Route::Here) && ring.planned_route(key) != Ok(Route::Here));
+        self.send_to_owners(&ring, strays.clone()).await?;
+        // The copies stay while a change is pending, because the receiver of a handover can still crash.
+        let mut entries = self.entries();
+        let now = self.node.ring().snapshot()?;
+        if now.has_same_plan(&ring) && now.moves(1).is_empty() {
+            entries.retain(|key, _| !strays.contains_key(key));
         }
         Ok(())
     }

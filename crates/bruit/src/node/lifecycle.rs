@@ -13,7 +13,8 @@ use tracing::warn;
 const MIN_TIME_LEFT: Duration = Duration::from_millis(1);
 
 impl Node {
-    /// Returns whether the node is searching for its cluster, is a member of it, is cut off from it or is leaving it.
+    /// Returns whether the node is searching for its cluster, is a member of it, is cut off from it or is leaving it. A node that
+    /// has stopped keeps its last status: see [`is_running`](Node::is_running).
     pub fn lifecycle(&self) -> Status {
         *self.lifecycle.borrow()
     }
@@ -44,6 +45,9 @@ impl Node {
 
     /// Waits like [`wait_for_cluster`](Node::wait_for_cluster), and returns what is left of `within`.
     pub(crate) async fn time_left_with_cluster(&self, within: Duration) -> Result<Duration, CallError> {
+        if !self.is_running() {
+            return Err(Stopped.into());
+        }
         if self.wait_for_lifecycle(|status| !status.is_listening()).await?.wait.is_none() {
             return Ok(within);
         }

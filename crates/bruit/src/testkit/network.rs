@@ -31,7 +31,9 @@ const SEED_VARIABLE: &str = "BRUIT_SEED";
 /// # Panics
 /// Panics if the test or a task of a host panics, if the [time limit](Network::set_time_limit) is exceeded, or if it is called
 /// within a tokio runtime: use `#[test]`, not `#[tokio::test]`.
+#[track_caller]
 pub fn simulate<T>(seed: u64, test: impl AsyncFnOnce(Network) -> T) -> T {
+    assert_no_runtime();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
     let runtime = runtime.expect("a runtime without I/O needs no resources");
     let fabric = {
@@ -49,6 +51,23 @@ pub fn simulate<T>(seed: u64, test: impl AsyncFnOnce(Network) -> T) -> T {
     let output = platform::enter(Machine::outside(&fabric), || runtime.block_on(supervised));
     assert!(fabric.state().failure.is_none(), "a task of a host has panicked");
     output
+}
+
+#[track_caller]
+fn assert_no_runtime() {
+    let has_runtime = tokio::runtime::Handle::try_current().is_ok();
+    assert!(!has_runtime, "a simulation has its own runtime: use `#[test]`, not `#[tokio::test]`");
+}
+
+fn describe_timeout(fabric: &Fabric) -> String {
+    let state = fabric.state();
+    let paused: Vec<&str> = state.hosts.iter().filter(|host| host.paused.is_some()).map(|host| host.name.as_str()).collect();
+    let hint = if paused.is_empty() {
+        "see `Network::set_time_limit`".into()
+    } else {
+        format!("calls to the paused hosts {paused:?} wait until they resume")
+    };
+    format!("the test has not ended after {:?} of virtual time; {hint}", state.time_limit)
 }
 
 /// Waits until the simulation has failed, and returns the reason.
@@ -71,7 +90,7 @@ async fn supervise(fabric: &Fabric) -> String {
         tokio::select! {
             biased;
             () = changed => {}
-            () = deadline => return format!("the test has not ended after {limit:?} of virtual time; see `Network::set_time_limit`"),
+            () = deadline => return describe_timeout(fabric),
         }
     }
 }
@@ -81,7 +100,9 @@ async fn supervise(fabric: &Fabric) -> String {
 ///
 /// # Panics
 /// Panics like [`simulate`], and if `BRUIT_SEED` is not a number.
+#[track_caller]
 pub fn for_each_seed(seeds: impl IntoIterator<Item = u64>, test: impl AsyncFn(Network)) {
+    assert_no_runtime();
     let run = |seed| {
         let _replay = Replay(seed);
         simulate(seed, &test);

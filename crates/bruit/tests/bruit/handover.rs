@@ -78,3 +78,19 @@ fn slots_are_given_up_if_every_transfer_fails() {
         assert_eq!(b.ring().role().unwrap().wanted, RingStatus::Left);
     });
 }
+
+#[test]
+fn a_handover_ends_when_its_node_stops() {
+    for_each_seed(0..1, async |network| {
+        let [_a, b, c] = start_all(&network, ready).await;
+        for (node, delay) in [(b, SECOND / 10), (c, SECOND)] {
+            let ring = node.ring();
+            let stop = async {
+                sleep(delay).await;
+                node.stop().await;
+            };
+            let (outcome, ()) = tokio::join!(ring.hand_over(60 * SECOND, |_| async { false }), stop);
+            assert_eq!(outcome, Err(bruit::Stopped.into()));
+        }
+    });
+}

@@ -213,3 +213,37 @@ fn a_partition_refuses_an_unknown_host() {
 fn a_cluster_refuses_an_unknown_node() {
     Cluster::new(3).partition(&[7]);
 }
+
+#[test]
+fn a_stopped_node_has_no_cluster_and_no_tasks() {
+    simulate(1, async |network| {
+        let [a] = start_all(&network, |builder| builder).await;
+        let task = a.spawn(std::future::pending());
+        a.stop().await;
+        sleep(SECOND).await;
+        assert!(task.is_finished());
+        assert_eq!(a.wait_for_cluster(SECOND).await, Err(bruit::Stopped.into()));
+    });
+}
+
+#[test]
+#[should_panic = "nothing has run on the host"]
+fn a_fault_on_a_mistyped_host_is_refused() {
+    simulate(1, async |network| network.host("A").crash().await);
+}
+
+#[test]
+#[should_panic = "the paused hosts [\"a\"]"]
+fn a_call_to_a_paused_node_names_the_host() {
+    simulate(1, async |network| {
+        let [a] = start_all(&network, |builder| builder).await;
+        network.host("a").pause();
+        _ = a.members().await;
+    });
+}
+
+#[tokio::test]
+#[should_panic = "use `#[test]`"]
+async fn a_simulation_refuses_another_runtime() {
+    for_each_seed(0..1, async |_| {});
+}

@@ -121,7 +121,7 @@ fn manual() -> Vec<TextFile> {
 fn rust_blocks_of_the_manual_are_compiled() {
     let compiled = |path: &str| {
         path.contains("/examples/")
-            || ["lib.rs", "testkit.rs", "features/query.rs", "features/service.rs"]
+            || ["lib.rs", "testkit.rs", "features/kv.rs", "features/query.rs", "features/service.rs"]
                 .iter()
                 .any(|f| path == format!("crates/bruit/src/{f}"))
     };

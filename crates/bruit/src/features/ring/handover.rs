@@ -36,6 +36,9 @@ impl RingHandle<'_> {
         let attempts = async {
             loop {
                 let plan = self.snapshot()?;
+                if self.state()?.has_departed() {
+                    return Err(Stopped.into());
+                }
                 let attempt = async {
                     while !transfer(Arc::clone(&plan)).await {
                         sleep(RETRY_INTERVAL).await;

@@ -43,6 +43,8 @@ pub(super) struct HostState {
     pub(super) aliases: Vec<String>,
     /// Hosts on the same side of all partitions have the same number.
     side: usize,
+    /// Whether any code has been run or spawned on the host.
+    pub(super) is_used: bool,
     pub(super) tasks: Vec<AbortHandle>,
     /// The tasks that wait for the end of a pause, or `None` if the host is running.
     pub(super) paused: Option<Vec<Waker>>,

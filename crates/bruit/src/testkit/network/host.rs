@@ -16,6 +16,8 @@ use tokio::task::{JoinHandle, yield_now};
 /// * Other hosts are seeds by their name or [alias](Host::add_alias).
 ///
 /// Only the node's own I/O is simulated. Your program's sockets, and those of `ring::forward`, are not.
+///
+/// Crashing, wiping or pausing a host on which nothing has run panics, because its name is probably mistyped.
 #[derive(Clone)]
 pub struct Host {
     machine: Machine,
@@ -43,17 +45,20 @@ impl Host {
         self.machine.with_state(|host| host.aliases.push(name.into()));
     }
 
-    /// Runs a future on this host, such as the start of your program, and returns its output.
+    /// Runs a future on this host, such as the start of your program, and returns its output. The future stays part of the
+    /// caller's task, so a crash does not cancel it.
     ///
     /// # Cancel safety
     /// The future is dropped.
     pub fn run<F: Future>(&self, future: F) -> impl Future<Output = F::Output> + use<F> {
+        self.machine.with_state(|host| host.is_used = true);
         self.machine.clone().run(future)
     }
 
     /// Spawns a task on this host. Unlike a task of `tokio::spawn`, it is paused with the host, is cancelled by a crash, and fails
     /// the test if it panics.
     pub fn spawn<F: Future<Output: Send> + Send + 'static>(&self, future: F) -> JoinHandle<F::Output> {
+        self.machine.with_state(|host| host.is_used = true);
         self.machine.spawn_task(future)
     }
 
@@ -65,6 +70,7 @@ impl Host {
     /// # Cancel safety
     /// The host crashes regardless, but its ports may still be in use.
     pub async fn crash(&self) {
+        self.assert_used();
         let tasks = self.machine.with_state(|host| std::mem::take(&mut host.tasks));
         for task in &tasks {
             task.abort();
@@ -86,7 +92,9 @@ impl Host {
 
     /// Suspends the host's nodes and spawned tasks until [`resume`](Host::resume), as a long garbage collection or `SIGSTOP`
     /// would. The host still accepts connections and buffers packets. Calls to its nodes wait.
+    #[track_caller]
     pub fn pause(&self) {
+        self.assert_used();
         self.machine.with_state(|host| _ = host.paused.get_or_insert_default());
     }
 
@@ -95,6 +103,11 @@ impl Host {
         for task in self.machine.with_state(|host| host.paused.take()).unwrap_or_default() {
             task.wake();
         }
+    }
+
+    #[track_caller]
+    fn assert_used(&self) {
+        assert!(self.machine.with_state(|host| host.is_used), "nothing has run on the host {:?}; check its name", self.name);
     }
 }
 

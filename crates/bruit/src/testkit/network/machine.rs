@@ -23,7 +23,7 @@ use tokio::time::Instant;
 
 /// The wall clock at the start of a simulation: 2026-01-01T00:00:00Z.
 const START: Wall = Wall(1_767_225_600_000);
-const OUTSIDE_HOST: &str = "in a simulation, start a node inside `Host::run` or `Host::spawn`";
+const OUTSIDE_HOST: &str = "in a simulation, start a node inside `Host::run` or `Host::spawn`, not in a task of `tokio::spawn`";
 
 #[derive(Clone)]
 pub(super) struct Machine {
