@@ -99,7 +99,12 @@ impl Disk {
 
     /// Makes a change by the harness durable, so that a later power cut does not undo it.
     fn sync(&self) -> Result<()> {
-        Ok(rustix::fs::syncfs(File::open(&self.mount_point)?)?)
+        let root = File::open(&self.mount_point)?;
+        #[cfg(target_os = "linux")]
+        rustix::fs::syncfs(root)?;
+        #[cfg(not(target_os = "linux"))]
+        root.sync_all()?;
+        Ok(())
     }
 
     fn ballast(&self) -> PathBuf {

@@ -22,6 +22,11 @@ use std::time::Duration;
 /// The handler's command. `$0` is the run log and `$1` the node. The payload begins with a serial and the node that must fail.
 const SCRIPT: &str = r#"read -r serial failing; read -r stat < /proc/$$/stat
 echo "$1 $serial $failing $stat" >> "$0"; echo "$serial $$"; [ "$failing" != "$1" ]"#;
+/// The clock of `starttime`. The test runs only on Linux, but the workspace must compile elsewhere.
+#[cfg(target_os = "linux")]
+const UPTIME_CLOCK: ClockId = ClockId::Boottime;
+#[cfg(not(target_os = "linux"))]
+const UPTIME_CLOCK: ClockId = ClockId::Monotonic;
 /// The index of `starttime` among the fields of `/proc/PID/stat` (proc(5)).
 const START_TIME_FIELD: usize = 21;
 /// Shorter than most pauses and partitions, so that requests arrive after their deadline.
@@ -165,7 +170,7 @@ fn parse_run(cx: &Context, line: &str) -> Option<Run> {
     let [node, serial, failing, stat @ ..] = &line.split(' ').collect::<Vec<_>>()[..] else { return None };
     let ticks: u64 = stat.get(START_TIME_FIELD)?.parse().ok()?;
     // In this order, a delay between the two readings makes the start appear earlier, which cannot cause a violation.
-    let (now, uptime) = (cx.history.now(), clock_gettime(ClockId::Boottime));
+    let (now, uptime) = (cx.history.now(), clock_gettime(UPTIME_CLOCK));
     let uptime = Duration::new(uptime.tv_sec as u64, uptime.tv_nsec as u32);
     let age = uptime.saturating_sub(Duration::from_millis(ticks * 1000 / clock_ticks_per_second()));
     Some(Run {
