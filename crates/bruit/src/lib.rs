@@ -202,12 +202,10 @@ pub use features::state::deprecated::Shared;
 #[allow(deprecated)]
 pub use bruit_node::{Lane, TAPPED};
 #[cfg(feature = "aggregate")]
-#[doc(hidden)]
 pub use bruit_stacks::aggregate::Query;
 #[cfg(feature = "aggregate")]
 #[allow(deprecated)]
 pub use bruit_stacks::aggregate::{Question, Sketch};
-#[doc(hidden)]
 pub use bruit_stacks::history::Entry;
 #[cfg(feature = "state")]
 #[allow(deprecated)]

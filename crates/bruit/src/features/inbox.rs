@@ -12,7 +12,7 @@
 //!
 //! let client = Node::bind("127.0.0.1:0").name("client").start().await?;
 //! client.join([worker.local_addr().to_string()]).await?;
-//! client.send_to("worker", b"flush").await?;
+//! client.send_to("worker".into(), b"flush").await?;
 //!
 //! let message = inbox.next().await.expect("the worker is running");
 //! assert_eq!(message.payload, b"flush");
@@ -181,7 +181,7 @@ impl Feature for Setup {
 
 impl Node {
     /// Sends up to 32 KiB to one live member, which may be this node, and waits until the message is in its
-    /// [inbox](Node::inbox). `member` is a name, or an id such as [`Received::from`].
+    /// [inbox](Node::inbox). `member` is an id such as [`Received::from`], or a name as `"web-1".into()`.
     ///
     /// A message is delivered at most once. Up to 64 are in flight, each for at most five seconds, and further calls wait. Half
     /// of these slots are limited to one per member, so calls to an unresponsive member do not hold up calls to others.
@@ -192,8 +192,8 @@ impl Node {
     ///
     /// # Cancel safety
     /// A message that is already in flight keeps its slot until it is acknowledged or times out.
-    pub async fn send_to(&self, member: impl Into<PeerId>, payload: impl AsRef<[u8]>) -> Result<(), CallError> {
-        self.send(member.into(), APPLICATION_PORT, payload.as_ref()).await
+    pub async fn send_to(&self, member: PeerId, payload: impl AsRef<[u8]>) -> Result<(), CallError> {
+        self.send(member, APPLICATION_PORT, payload.as_ref()).await
     }
 
     /// Opens the inbox for [direct messages](Node::send_to). A node has one inbox, so this closes the previous one.

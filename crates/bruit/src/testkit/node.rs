@@ -55,8 +55,7 @@ impl SimNode<'_> {
     ///
     /// # Panics
     /// Panics if the cluster was created by [`Cluster::with_protocol`] and has no features.
-    pub fn send_to(&mut self, member: impl Into<PeerId>, payload: impl AsRef<[u8]>) -> Result<(), CallError> {
-        let member = member.into();
+    pub fn send_to(&mut self, member: PeerId, payload: impl AsRef<[u8]>) -> Result<(), CallError> {
         self.send(member, APPLICATION_PORT, payload.as_ref())
     }
 
