@@ -6,8 +6,9 @@
 #   kubectl rollout status statefulset/bruit
 #   kubectl exec bruit-0 -- bruit members
 #
-# This needs the image of contrib/container/Containerfile, and a default storage class. A pod is ready when it has found the
-# cluster and has its data. docs/operations.md covers scaling and the loss of volumes.
+# This needs a default storage class, and the image of contrib/container/Containerfile: push it to your registry, and set `image`.
+# The pods meet the Pod Security level `restricted`. A pod is ready when it has found the cluster and has its data.
+# docs/operations.md covers scaling and the loss of volumes.
 apiVersion: v1
 kind: Service
 metadata:
@@ -49,13 +50,28 @@ spec:
     spec:
       # On SIGTERM the agent hands off its data and leaves within `leave_within` (10 s), so no `preStop` hook is needed.
       terminationGracePeriodSeconds: 30
+      # Kubernetes would otherwise set variables such as BRUIT_PORT for each Service, which look like settings.
+      enableServiceLinks: false
+      automountServiceAccountToken: false
       securityContext:
+        runAsNonRoot: true
         runAsUser: 65534
         runAsGroup: 65534
         fsGroup: 65534
+        seccompProfile:
+          type: RuntimeDefault
       containers:
         - name: bruit
-          image: bruit
+          image: localhost/bruit:0.3.0
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities:
+              drop: [ALL]
+          # For the default `kv.max`. There is no CPU limit, because a throttled agent misses probes.
+          resources:
+            requests:
+              cpu: 100m
+              memory: 600Mi
           command:
             - bruit
             - agent

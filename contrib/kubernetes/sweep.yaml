@@ -8,7 +8,8 @@
 # This needs an image with `bruit` on its PATH, and a volume claim that several pods can write to. A restarted pod runs only the
 # missing runs. `completions` must equal the number of shards. The `kubectl wait` returns when the job has either completed or
 # failed; the report of a failed job is marked as unfinished. To extend the sweep, delete both jobs, add runs or values, and apply
-# this file again. To build the image from contrib/container/Containerfile, pass `--build-arg FEATURES=lab`.
+# this file again. To build the image from contrib/container/Containerfile, pass `--build-arg FEATURES=lab`; push it to your
+# registry, and set `image` in both jobs.
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -20,9 +21,22 @@ spec:
   template:
     spec:
       restartPolicy: OnFailure
+      enableServiceLinks: false
+      automountServiceAccountToken: false
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65534
+        runAsGroup: 65534
+        fsGroup: 65534
+        seccompProfile:
+          type: RuntimeDefault
       containers:
         - name: sweep
-          image: bruit
+          image: localhost/bruit:0.3.0-lab
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities:
+              drop: [ALL]
           command:
             - bruit
             - lab
@@ -44,6 +58,7 @@ spec:
           resources:
             requests:
               cpu: "1"
+              memory: 256Mi
           volumeMounts:
             - name: sweep
               mountPath: /sweep
@@ -61,9 +76,22 @@ spec:
   template:
     spec:
       restartPolicy: Never
+      enableServiceLinks: false
+      automountServiceAccountToken: false
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65534
+        runAsGroup: 65534
+        fsGroup: 65534
+        seccompProfile:
+          type: RuntimeDefault
       containers:
         - name: report
-          image: bruit
+          image: localhost/bruit:0.3.0-lab
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities:
+              drop: [ALL]
           command:
             - bruit
             - lab
@@ -72,6 +100,10 @@ spec:
             - /sweep/1.csv
             - /sweep/2.csv
             - /sweep/3.csv
+          resources:
+            requests:
+              cpu: 100m
+              memory: 64Mi
           volumeMounts:
             - name: sweep
               mountPath: /sweep

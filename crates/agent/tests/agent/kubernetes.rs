@@ -1,6 +1,7 @@
 //! Tests of the StatefulSet in `contrib/kubernetes`. Pods are simulated by processes, and the cluster's DNS by a mock.
 #![cfg(target_os = "linux")]
 
+use crate::house::repository::root;
 use crate::machine::{Agent, Machine, assert_exit, skipped, text};
 use crate::metrics_listener::request;
 use crate::name_server::{NameServer, SERVICE};
@@ -266,4 +267,25 @@ fn manifest_is_consistent() {
     // The other tests rely on these two: pods are started and published whether or not any is ready.
     assert_eq!(spec["podManagementPolicy"].as_str(), Some("Parallel"));
     assert_eq!(service["spec"]["publishNotReadyAddresses"].as_bool(), Some(true));
+}
+
+/// contrib/procedures checks the Pod Security level with a real API server.
+#[test]
+fn all_pods_are_restricted_and_have_requests_and_a_tagged_image() {
+    let sweep = std::fs::read_to_string(root().join("contrib/kubernetes/sweep.yaml")).expect("the file");
+    let jobs = YamlLoader::load_from_str(&sweep).expect("YAML");
+    for (workload, suffix) in [(&manifest().1, ""), (&jobs[0], "-lab"), (&jobs[1], "-lab")] {
+        let (name, pod) = (&workload["metadata"]["name"], &workload["spec"]["template"]["spec"]);
+        assert_eq!(pod["enableServiceLinks"].as_bool(), Some(false), "{name:?}");
+        assert_eq!(pod["securityContext"]["runAsNonRoot"].as_bool(), Some(true), "{name:?}");
+        assert_eq!(pod["securityContext"]["seccompProfile"]["type"].as_str(), Some("RuntimeDefault"), "{name:?}");
+        for container in pod["containers"].as_vec().expect("containers") {
+            let (security, requests) = (&container["securityContext"], &container["resources"]["requests"]);
+            assert_eq!(security["allowPrivilegeEscalation"].as_bool(), Some(false), "{name:?}");
+            assert_eq!(security["capabilities"]["drop"][0].as_str(), Some("ALL"), "{name:?}");
+            assert!(requests["cpu"].as_str().is_some() && requests["memory"].as_str().is_some(), "{name:?}");
+            let image = format!("localhost/bruit:{}{suffix}", env!("CARGO_PKG_VERSION"));
+            assert_eq!(container["image"].as_str(), Some(image.as_str()), "{name:?}");
+        }
+    }
 }
