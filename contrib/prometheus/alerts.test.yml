@@ -218,3 +218,73 @@ tests:
             exp_annotations:
               summary: "The TLS certificate of a expires within 14 days"
               description: "Replace the certificate and run `bruit reload`."
+
+  - interval: 1m
+    input_series:
+      - { series: 'bruit_members{job="bruit-lone", instance="a", state="alive"}', values: 1x10 }
+      - { series: 'bruit_members{job="bruit-lone", instance="b", state="alive"}', values: 1x10 }
+      - { series: 'bruit_members{job="bruit-halves", instance="a", state="alive"}', values: 2x10 }
+      - { series: 'bruit_members{job="bruit-halves", instance="b", state="alive"}', values: 2x10 }
+      - { series: 'bruit_members{job="bruit-halves", instance="c", state="alive"}', values: 2x10 }
+      - { series: 'bruit_members{job="bruit-halves", instance="d", state="alive"}', values: 2x10 }
+      - { series: 'bruit_members{job="bruit-whole", instance="a", state="alive"}', values: 2x10 }
+      - { series: 'bruit_members{job="bruit-whole", instance="b", state="alive"}', values: 2x10 }
+      - { series: 'bruit_members{job="bruit-single", instance="a", state="alive"}', values: 1x10 }
+      - { series: 'bruit_members{job="bruit-partly-scraped", instance="a", state="alive"}', values: 5x10 }
+      - { series: 'bruit_members{job="bruit-partly-scraped", instance="b", state="alive"}', values: 5x10 }
+      - { series: 'bruit_members{job="bruit-partial", instance="a", state="alive"}', values: 2x10 }
+      - { series: 'bruit_cluster_size{job="bruit-partial", instance="a"}', values: 2x10 }
+      - { series: 'bruit_members{job="bruit-partial", instance="b", state="alive"}', values: 2x10 }
+      - { series: 'bruit_cluster_size{job="bruit-partial", instance="b"}', values: 2x10 }
+      - { series: 'bruit_members{job="bruit-partial", instance="c", state="alive"}', values: 2x10 }
+      - { series: 'bruit_cluster_size{job="bruit-partial", instance="c"}', values: 2x10 }
+      - { series: 'bruit_members{job="bruit-partial-lone", instance="a", state="alive"}', values: 1x10 }
+      - { series: 'bruit_cluster_size{job="bruit-partial-lone", instance="a"}', values: 1x10 }
+      - { series: 'bruit_members{job="bruit-partial-lone", instance="b", state="alive"}', values: 1x10 }
+      - { series: 'bruit_cluster_size{job="bruit-partial-lone", instance="b"}', values: 1x10 }
+    alert_rule_test:
+      - { alertname: BruitAgentsNotJoined, eval_time: 4m }
+      - alertname: BruitAgentsNotJoined
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: { job: bruit-lone, severity: critical }
+            exp_annotations:
+              summary: "The agents of bruit-lone do not form one cluster"
+              description: "Compare `bruit members` on several agents. Check `bind` and `join`, and that the key and `label` match."
+          - exp_labels: { job: bruit-halves, severity: critical }
+            exp_annotations:
+              summary: "The agents of bruit-halves do not form one cluster"
+              description: "Compare `bruit members` on several agents. Check `bind` and `join`, and that the key and `label` match."
+          - exp_labels: { job: bruit-partial-lone, severity: critical }
+            exp_annotations:
+              summary: "The agents of bruit-partial-lone do not form one cluster"
+              description: "Compare `bruit members` on several agents. Check `bind` and `join`, and that the key and `label` match."
+
+  - interval: 1m
+    input_series:
+      - { series: 'bruit_key_file_outdated{job="bruit", instance="a"}', values: 1x70 }
+      - { series: 'bruit_key_file_outdated{job="bruit", instance="b"}', values: 1x30 0x40 }
+    alert_rule_test:
+      - { alertname: BruitKeyFileOutdated, eval_time: 59m }
+      - alertname: BruitKeyFileOutdated
+        eval_time: 61m
+        exp_alerts:
+          - exp_labels: { job: bruit, instance: a, severity: warning }
+            exp_annotations:
+              summary: "The key file of a is outdated"
+              description: "A new agent could not join with it. Put the current key in the file, and reload the agent."
+
+  - interval: 1m
+    input_series:
+      - { series: 'bruit_key_rotation_unfinished{job="bruit", instance="a"}', values: 1x20 }
+      - { series: 'bruit_key_rotation_unfinished{job="bruit", instance="b"}', values: 0x20 }
+      - { series: 'bruit_key_rotation_unfinished{job="bruit-finished", instance="c"}', values: 1x2 0x18 }
+    alert_rule_test:
+      - { alertname: BruitKeyRotationUnfinished, eval_time: 14m }
+      - alertname: BruitKeyRotationUnfinished
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: { job: bruit, severity: warning }
+            exp_annotations:
+              summary: "A key rotation in bruit is unfinished"
+              description: "The old key is still accepted. Run `bruit keys rotate` again, which names the members that hold it up."

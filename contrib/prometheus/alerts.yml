@@ -78,6 +78,22 @@ groups:
           summary: "The agents of {{ $labels.job }} disagree on the members"
           description: "The cluster is partitioned, or an agent has not joined. Compare `bruit members` on several agents."
 
+      # Separate clusters of the same size agree on the number of members, but it is lower than the number of scraped agents.
+      # With partial membership, only an agent without any neighbour is certain to be apart.
+      - alert: BruitAgentsNotJoined
+        expr: |
+          (
+            count by (job) (bruit_members{state="alive"}) > max by (job) (bruit_members{state="alive"})
+            unless on (job) bruit_cluster_size
+          )
+          or (count by (job) (bruit_cluster_size) > 1 and min by (job) (bruit_members{state="alive"}) <= 1)
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The agents of {{ $labels.job }} do not form one cluster"
+          description: "Compare `bruit members` on several agents. Check `bind` and `join`, and that the key and `label` match."
+
       - alert: BruitEventsMissed
         expr: increase(bruit_events_total{kind="missed"}[10m]) > 0
         labels:
@@ -141,3 +157,21 @@ groups:
         annotations:
           summary: "The TLS certificate of {{ $labels.instance }} expires within 14 days"
           description: "Replace the certificate and run `bruit reload`."
+
+      - alert: BruitKeyFileOutdated
+        expr: bruit_key_file_outdated == 1
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "The key file of {{ $labels.instance }} is outdated"
+          description: "A new agent could not join with it. Put the current key in the file, and reload the agent."
+
+      - alert: BruitKeyRotationUnfinished
+        expr: max by (job) (bruit_key_rotation_unfinished) == 1
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A key rotation in {{ $labels.job }} is unfinished"
+          description: "The old key is still accepted. Run `bruit keys rotate` again, which names the members that hold it up."

@@ -61,7 +61,7 @@ fn all_metrics() -> String {
     std::fs::write(&settings, "ring = 'ready'\n[services.web]\nport = 8080\n").expect("a file");
     let (dns, http) = (share::address(), share::address());
     let full = ["-c", &settings, "--dns", &dns, "--http", &http, "--tls-cert", &certificate, "--tls-key", &key];
-    scrape(&machine, "a", &full, "\nbruit_service_instances{")
+    scrape(&machine, "a", &[&full[..], &["--key-file", &machine.key("cluster.key")]].concat(), "\nbruit_service_instances{")
         + &scrape(&machine, "b", &["--membership", "partial"], "\nbruit_ready 1")
 }
 
