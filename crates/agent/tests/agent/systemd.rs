@@ -1,7 +1,8 @@
 //! systemd integration: `sd_notify` messages and the unit file.
 
 use crate::debian::have;
-use crate::machine::{Agent, Machine, skipped};
+use crate::house::repository::root;
+use crate::machine::{Agent, Machine, assert_exit, skipped};
 use crate::wait::TIMEOUT;
 use std::os::unix::net::UnixDatagram;
 use std::process::Command;
@@ -73,25 +74,77 @@ fn the_unit_never_reaches_the_start_limit_and_may_list_interfaces() {
 const UNIT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../contrib/systemd/bruit.service");
 pub(crate) const HANDLER_UNIT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../contrib/systemd/bruit-handle@.service");
 
-/// Only its owner can read the key file, and that is never the unit's user, so systemd passes a copy as a credential.
+fn dns_page() -> String {
+    std::fs::read_to_string(root().join("docs/dns.md")).expect("the page")
+}
+
+/// Returns the values of a unit's setting.
+fn values<'a>(unit: &'a str, name: &str) -> Vec<&'a str> {
+    unit.lines().filter_map(|line| line.strip_prefix(name)?.strip_prefix('=')).collect()
+}
+
+/// A copy of the key, such as a credential, would keep a leaked key in use after a reload.
 #[test]
-fn unit_passes_key_as_credential() {
+fn reloading_the_unit_applies_a_new_key() {
     let machine = Machine::new();
-    let unit = std::fs::read_to_string(UNIT).expect("the unit").replace("/etc/bruit", &machine.path(""));
-    let all = |name: &str| unit.lines().filter_map(|line| line.strip_prefix(name)?.strip_prefix('=')).collect::<Vec<_>>();
-    let credentials = machine.path("credentials");
-    std::fs::create_dir(&credentials).expect("a directory");
-    machine.key("cluster.key");
-    for (name, from) in all("LoadCredential").into_iter().filter_map(|line| line.split_once(':')) {
-        std::fs::copy(from, format!("{credentials}/{name}")).expect("the file is copied");
-    }
-    std::fs::remove_file(machine.path("cluster.key")).expect("the original key is removed");
+    let unit = std::fs::read_to_string(UNIT).expect("the unit").replace("/etc/bruit/", &machine.path(""));
+    let unit = unit.replace("%S", &machine.path("state"));
+    let key = machine.key("cluster.key");
     machine.write("bruit.toml", "node = \"a\"\nbind = \"0.0.0.0:0\"\nadvertise = [\"127.0.0.1\"]\n");
-    let start = all("ExecStart")[0].replace("${CREDENTIALS_DIRECTORY}", &credentials).replace("%S", &machine.path("state"));
-    let _agent = machine.agent(&start.split(' ').skip(2).collect::<Vec<_>>());
+    let _agent = machine.agent(&values(&unit, "ExecStart")[0].split(' ').skip(2).collect::<Vec<_>>());
     assert_eq!(machine.json(&["keys", "ls"])["encrypt"], "require");
+    let old = machine.json(&["keys", "ls"])["keys"].clone();
+
+    std::fs::rename(machine.key("new.key"), &key).expect("the key is replaced");
+    let give_key = format!("-+/bin/chown bruit {key}");
+    assert_eq!(values(&unit, "ExecReload"), [&give_key, "/usr/bin/bruit reload"]);
+    assert_exit(&machine.run("reload"), 0);
+    let new = machine.json(&["keys", "ls"])["keys"].clone();
+    assert_eq!(new, machine.json(&["keys", "ls", &key])["keys"]);
+    assert_ne!(new, old);
+
+    let preparations = values(&unit, "ExecStartPre");
+    assert!(preparations.contains(&give_key.as_str()));
     // Restart= considers only the exit code of the main process, so that process must validate the settings.
-    assert_eq!((all("RestartPreventExitStatus"), all("ExecStartPre").len()), (vec!["78"], 0));
+    assert!(preparations.iter().all(|command| !command.contains("/usr/bin/bruit")), "{preparations:?}");
+    assert_eq!(values(&unit, "RestartPreventExitStatus"), ["78"]);
+    // Existing drop-ins name this copy in their command.
+    assert_eq!(values(&unit, "LoadCredential"), [format!("cluster.key:{key}")]);
+}
+
+#[test]
+fn the_handler_unit_has_only_the_handler_socket() {
+    let [agent, handler] = [UNIT, HANDLER_UNIT].map(|path| std::fs::read_to_string(path).expect("the unit"));
+    let socket = values(&agent, "Environment=BRUIT_HANDLER_SOCKET");
+    assert_eq!(values(&handler, "Environment=BRUIT_AGENT"), socket);
+    assert_eq!(values(&handler, "SupplementaryGroups"), ["bruit-handlers"]);
+    let (directory, _) = socket[0].rsplit_once('/').expect("a path");
+    assert!(agent.contains(&format!(" -g bruit-handlers -m 2750 {directory}\n")));
+}
+
+#[test]
+fn the_handler_unit_neither_starts_the_agent_nor_stops_with_it() {
+    let unit = std::fs::read_to_string(HANDLER_UNIT).expect("the unit");
+    for dependency in ["Wants", "Requires", "Requisite", "BindsTo", "PartOf", "Upholds"] {
+        assert_eq!(values(&unit, dependency), [""; 0], "{dependency}");
+    }
+    assert_eq!(values(&unit, "After"), ["bruit.service"]);
+}
+
+/// An ambient capability takes effect only if it is also in the bounding set, which the unit empties.
+#[test]
+fn the_drop_in_for_port_53_grants_the_capability() {
+    let unit = std::fs::read_to_string(UNIT).expect("the unit") + &dns_page();
+    assert_eq!(values(&unit, "CapabilityBoundingSet"), ["", "CAP_NET_BIND_SERVICE"]);
+    assert_eq!(values(&unit, "AmbientCapabilities"), ["CAP_NET_BIND_SERVICE"]);
+    // In a user namespace, the capability would not cover the host's ports.
+    assert_eq!(values(&unit, "PrivateUsers"), [""; 0]);
+}
+
+/// Each `DNS=` adds to the list, and only an empty one clears it.
+#[test]
+fn the_drop_in_for_resolved_clears_other_global_servers() {
+    assert_eq!(values(&dns_page(), "DNS"), ["", "127.0.0.1:8600"]);
 }
 
 #[test]
