@@ -1,0 +1,56 @@
+#!/usr/bin/env bash
+# docs/operations.md, "Upgrade", from the old package.
+
+install_cluster old
+
+step "start with data, a rotated key, handlers, and a drop-in that names systemd's copy of the key"
+drop_in m2 <<'END'
+[Service]
+ExecStart=
+ExecStart=/usr/bin/bruit agent -c /etc/bruit/bruit.toml --data-dir %S/bruit --key-file ${CREDENTIALS_DIRECTORY}/cluster.key --tag own=command
+END
+start_cluster
+on m1 'for i in {1..20}; do bruit kv put data/$i value-$i; done; bruit kv del data/20; bruit keys rotate --out new.key'
+on m3 'bruit service add web --port 8080'
+data=$(on m1 'bruit kv export | grep data/') ids=$(key_ids m1)
+add_handlers m1
+handlers=$(main_pid m1 bruit-handle@web)
+on m2 'bruit event deploy v1'
+await_deployed m1 v1
+
+for machine in m1 m2 m3; do
+    step "upgrade $machine"
+    pid=$(main_pid $machine) before=$(on $machine "cat $settings")
+    on $machine 'dpkg-deb --extract /packages/new.deb unpacked'
+    on $machine "$(manual docs/operations.md 'config validate' | sed 's|sudo bruit|unpacked/usr/bin/bruit|')"
+    on $machine 'apt-get install -y -o Dpkg::Options::=--force-confold /packages/new.deb 2>&1 | tee upgrade.log; bruit wait'
+    on $machine "test ! -e /proc/$pid; cmp unpacked/usr/bin/bruit /proc/$(main_pid $machine)/exe; systemctl is-enabled bruit"
+    [[ $(on $machine "cat $settings") == "$before" ]]
+    assert_whole
+    [[ $(on $machine 'bruit kv export | grep data/') == "$data" ]]
+done
+assert_keys "$ids"
+each 'bruit wait --healthy --service web'
+
+step "running handlers keep working, and lose their privileges at their restart"
+prints m1 'cat upgrade.log' "systemctl restart 'bruit-handle@"
+assert_pid m1 "$handlers" bruit-handle@web
+await_handlers m1
+on m2 'bruit event deploy v2'
+await_deployed m1 'v1 v2'
+handler_exits 4 m1 'bruit keys rotate --out /tmp/new.key'
+on m1 "systemctl restart 'bruit-handle@*'"
+await_handlers m1
+on m2 'bruit event deploy v3'
+await_deployed m1 'v1 v2 v3'
+handler_exits 4 m1 'bruit reload' scope
+
+step "the drop-in still works, and a reload warns of the copy"
+prints m2 'bruit tags' 'own.*command'
+prints m2 'bruit reload' 'copy'
+on m2 'systemctl reload bruit'
+
+step "the upgraded cluster rotates its key"
+on m3 'bruit keys rotate --out new.key'
+assert_keys "$(key_ids m3 new.key)"
+assert_whole
