@@ -278,7 +278,8 @@ impl Swim {
         for claim in claims.iter_mut().filter(|c| !c.released) {
             if claim.next_check <= now {
                 let held = self.members.get(claim.peer);
-                if claim.checks_sent == MAX_CHECKS || held.is_none() {
+                // The claimant may have become the holder meanwhile, by refuting a suspicion. It must not testify against itself.
+                if claim.checks_sent == MAX_CHECKS || held.is_none_or(|m| m.record.session() == claim.session) {
                     claim.released = true;
                     let above = Message::Above { incarnation: held.map_or(0, |m| m.incarnation) };
                     if let Some(stream) = claim.path.stream() {

@@ -109,11 +109,21 @@ impl Swim {
         if event == StreamEvent::Opened {
             self.active.pause_checks.connections[index].is_open = true;
             self.active.suspicions.log.accepted(peer, cx.now);
+            cx.report(peer, "probe", "its host accepts connections, so the member counts as paused");
             self.accuse_over_tcp(cx, stream, peer);
         } else {
             self.active.pause_checks.connections.swap_remove(index);
         }
         self.schedule_suspicion_timer(cx);
+    }
+
+    /// Ends the tolerance for a suspect whose host now refuses connections. A host that has rebooted never closes the open one.
+    pub(crate) fn on_port_closed(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
+        if let Some(Host::Accepting(until)) = self.active.suspicions.get(peer).map(|suspicion| suspicion.host) {
+            let until = until.min(cx.now + self.probe_timeout() / 2);
+            self.active.suspicions.set_host(peer, Host::Accepting(until));
+            self.schedule_suspicion_timer(cx);
+        }
     }
 
     /// Closes the connections of suspicions that have ended, and the attempts that another one has overtaken.

@@ -290,6 +290,9 @@ impl Swim {
             indirect.stream = None;
             indirect.stream_failed = true;
             step(&mut indirect.steps, cx.now, ProbeAction::StreamFailed);
+            if let (Some(current), StreamEvent::Closed(CloseReason::Refused)) = (&self.probe.current, event) {
+                self.on_port_closed(cx, current.target);
+            }
             self.fail_early(cx);
         }
     }

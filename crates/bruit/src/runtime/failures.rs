@@ -43,6 +43,8 @@ fn is_routine(exchange: &str, reason: &str, circumstances: &Circumstances<'_>) -
         // Requests also go to seeds and former members that may be stopped or starting. The requester reports the outcome.
         ("request", _) if circumstances.peer_name.is_none() => true,
         ("request", NO_ANSWER | REFUSED | BROKEN) => true,
+        // The suspicion ends at the same time, and that is logged.
+        ("check for a paused process", _) => true,
         // A join supersedes a sync in progress, whose stream then times out.
         ("membership sync", NO_ANSWER) if circumstances.uptime < STARTUP => true,
         _ => circumstances.has_left,

@@ -81,3 +81,17 @@ fn process_that_is_killed_during_its_pause_is_declared_dead_at_once() {
     let took = time_to_death(&mut world);
     assert!(took < SECOND / 2, "{took:?}");
 }
+
+/// A host that reboots does not close the connections of the process that was paused.
+#[test]
+fn refused_connection_ends_the_tolerance() {
+    let mut world = cluster(4, 1, 600 * SECOND);
+    world.pause(0, 1000 * SECOND);
+    world.run(5 * SECOND);
+    world.unplug(0);
+    world.run(5 * SECOND);
+    assert_eq!(deaths(&mut world), 0);
+    world.kill(0);
+    let took = time_to_death(&mut world);
+    assert!(took < 20 * SECOND, "{took:?}");
+}

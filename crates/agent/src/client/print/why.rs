@@ -44,7 +44,7 @@ fn probe(steps: &[ProbeStep], begin: u64) -> Vec<String> {
     if steps.is_empty() {
         return vec!["local probe: none before the suspicion".into()];
     }
-    let mut lines = vec!["local probe, before the suspicion:".to_owned()];
+    let mut lines = vec!["local probe:".to_owned()];
     for same in steps.chunk_by(|a, b| a.at_ms == b.at_ms) {
         let mut actions: Vec<String> = Vec::new();
         for alike in same.chunk_by(|a, b| a.what == b.what) {
@@ -130,7 +130,7 @@ mod tests {
             "  +0 ms     a raised the suspicion",
             "  +400 ms   b confirmed it",
             "  +1330 ms  its host accepted a TCP connection: it counts as paused until that closes, at most for pause_tolerance",
-            "local probe, before the suspicion:",
+            "local probe:",
             "  -1000 ms  direct ping",
             "  -800 ms   direct ping; indirect ping via b, d; TCP ping",
             "  -799 ms   TCP ping failed",
