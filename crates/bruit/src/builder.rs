@@ -120,7 +120,7 @@ impl Builder {
                 follow_address(&node, &seeds);
             }
             if !seeds.is_empty() {
-                node.handle().spawn(keep_joining(&node, seeds));
+                node.spawn(keep_joining(&node, seeds));
             }
             Ok(node)
         };
@@ -132,13 +132,7 @@ impl Builder {
 fn follow_address(node: &Node, seeds: &[String]) {
     let (bound, current) = (node.local_addr(), node.advertised()[0]);
     if bound.ip().is_unspecified() {
-        node.handle().spawn(address::follow(
-            node.handle().commands().clone(),
-            bound,
-            seeds.to_vec(),
-            Arc::clone(node.names()),
-            current,
-        ));
+        node.spawn(address::follow(node.handle().commands().clone(), bound, seeds.to_vec(), Arc::clone(node.names()), current));
     }
 }
 

@@ -86,28 +86,21 @@ struct SeedResolver {
     seeds: Vec<Resolved>,
 }
 
-/// Joins through the seeds and resolves their names as often as the lifecycle asks, until the node stops.
+/// Joins through the seeds and resolves their names as often as the lifecycle asks.
 pub(crate) fn keep_joining(node: &Node, seeds: Vec<String>) -> impl Future<Output = ()> + Send + 'static {
     let unresolved = |seed: String| {
         let address = seed.parse::<SocketAddr>().ok();
         let is_name = address.is_none();
         Resolved { seed, is_name, addresses: address.into_iter().collect(), is_complete: !is_name, reported_at: None }
     };
-    let commands = node.handle().commands().clone();
     let resolver = SeedResolver {
-        commands: commands.clone(),
+        commands: node.handle().commands().clone(),
         subscribers: Arc::clone(node.handle().subscribers()),
         names: Arc::clone(node.names()),
         own: OwnAddresses::of(node),
         seeds: seeds.into_iter().map(unresolved).collect(),
     };
-    async move {
-        tokio::select! {
-            biased;
-            () = commands.0.closed() => {}
-            _ = resolver.run() => {}
-        }
-    }
+    async move { _ = resolver.run().await }
 }
 
 impl SeedResolver {

@@ -102,7 +102,6 @@ pub(crate) async fn initial(bound: SocketAddr, seeds: &[String]) -> Result<Socke
 }
 
 /// Advertises another address when the machine loses the `current` one, or when the first route to a seed has another source.
-/// Runs until the node stops.
 pub(crate) async fn follow(
     node: CommandSender<Full>,
     bound: SocketAddr,
@@ -110,27 +109,20 @@ pub(crate) async fn follow(
     names: Arc<SeedNames>,
     mut current: SocketAddr,
 ) {
-    let monitor = async {
-        let mut is_confirmed = seeds.is_empty();
-        loop {
-            sleep(CHECK_INTERVAL).await;
-            // Reading the interface list takes milliseconds on a host with many containers.
-            if is_confirmed && routes_to_itself(current.ip()) {
-                continue;
-            }
-            let (next, confirms) = Routes::read(bound, &seeds, names.addresses()).revise(current, is_confirmed);
-            is_confirmed = confirms || seeds.is_empty();
-            if next != current {
-                tracing::info!(target: "bruit::address", old = %current, new = %next, "the advertised address has changed");
-                current = next;
-                let _ = node.call(move |node, now| node.command(now, |full, cx| full.set_addresses(cx, vec![next]))).await;
-            }
+    let mut is_confirmed = seeds.is_empty();
+    loop {
+        sleep(CHECK_INTERVAL).await;
+        // Reading the interface list takes milliseconds on a host with many containers.
+        if is_confirmed && routes_to_itself(current.ip()) {
+            continue;
         }
-    };
-    tokio::select! {
-        biased;
-        () = node.0.closed() => {}
-        () = monitor => {}
+        let (next, confirms) = Routes::read(bound, &seeds, names.addresses()).revise(current, is_confirmed);
+        is_confirmed = confirms || seeds.is_empty();
+        if next != current {
+            tracing::info!(target: "bruit::address", old = %current, new = %next, "the advertised address has changed");
+            current = next;
+            let _ = node.call(move |node, now| node.command(now, |full, cx| full.set_addresses(cx, vec![next]))).await;
+        }
     }
 }
 

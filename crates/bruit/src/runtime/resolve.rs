@@ -10,6 +10,7 @@ use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
 /// The timeout of a lookup. Two name servers, of which the first is dead, take 20 s with two attempts each (resolv.conf(5)).
@@ -112,8 +113,8 @@ impl From<io::Result<Vec<SocketAddr>>> for Lookup {
     }
 }
 
-/// Resolves a seed: a host with an optional port, 7946 by default, or, with the feature `srv`, a DNS SRV name such as `_bruit._udp.example.org`. If only some
-/// targets of a service resolve, their addresses are returned.
+/// Resolves a seed: a host with an optional port, 7946 by default, or, with the feature `srv`, a DNS SRV name such as
+/// `_bruit._udp.example.org`. If only some targets of a service resolve, their addresses are returned.
 ///
 /// # Errors
 /// Returns [`ErrorKind::NotFound`] if the name does not exist or has no addresses, and another kind if the lookup failed.
@@ -150,10 +151,16 @@ pub(super) async fn ask_system(seed: String, deadline: Instant) -> Lookup {
 
 /// Resolves seeds concurrently, and returns their outcomes in order.
 pub(crate) async fn resolve_all(seeds: &[String], deadline: Instant) -> Vec<Lookup> {
-    let tasks: Vec<_> = seeds.iter().map(|seed| tokio::spawn(lookup(seed.clone(), deadline))).collect();
+    let mut outcomes = Vec::new();
+    for seed in seeds {
+        let (sender, outcome) = oneshot::channel();
+        let lookup = lookup(seed.clone(), deadline);
+        platform::current().spawn(Box::pin(async move { _ = sender.send(lookup.await) }));
+        outcomes.push(outcome);
+    }
     let mut found = Vec::new();
-    for task in tasks {
-        found.push(task.await.unwrap_or_else(|error| Err(io::Error::other(error)).into()));
+    for outcome in outcomes {
+        found.push(outcome.await.unwrap_or_else(|error| Err(io::Error::other(error)).into()));
     }
     found
 }

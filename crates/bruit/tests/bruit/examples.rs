@@ -2,6 +2,7 @@
 #![cfg(feature = "testkit")]
 
 use crate::programs::example;
+use std::path::Path;
 use std::process::Command;
 
 fn assert_prints(name: &str, lines: &[&str]) {
@@ -37,12 +38,13 @@ fn testkit() {
     assert_prints("testkit", &["converged after", "leaders during the partition", "healed"]);
 }
 
+/// An example of several files must be readable in ten minutes.
 #[test]
-fn single_file_examples_are_at_most_80_lines() {
-    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/examples");
-    let paths = std::fs::read_dir(folder).expect("examples").map(|file| file.expect("a file").path());
-    for path in paths.filter(|path| path.is_file()) {
-        let lines = std::fs::read_to_string(&path).expect("text").lines().count();
-        assert!(lines <= 80, "{} has {lines} lines", path.display());
+fn examples_have_at_most_80_lines_or_320_in_a_directory() {
+    let entries = |folder: &Path| std::fs::read_dir(folder).expect("a directory").map(|entry| entry.expect("an entry").path());
+    for example in entries(&Path::new(env!("CARGO_MANIFEST_DIR")).join("examples")) {
+        let (files, limit) = if example.is_dir() { (entries(&example).collect(), 320) } else { (vec![example.clone()], 80) };
+        let lines: usize = files.iter().map(|file| std::fs::read_to_string(file).expect("text").lines().count()).sum();
+        assert!(lines <= limit, "{} has {lines} lines", example.display());
     }
 }
