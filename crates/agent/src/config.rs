@@ -12,7 +12,7 @@ pub(crate) fn validate(options: &AgentOptions, agent: Option<&str>, format: Form
     if let Some(agent) = agent.filter(|_| *options == AgentOptions::default()).map(settings::redact) {
         eprintln!("warning: this checks the settings of this shell, not those of agent {agent}: pass its file with -c");
     }
-    match settings::load(options, None) {
+    match settings::load(options, None).and_then(|loaded| bruit_daemon::check_data_dir(&loaded).map(|()| loaded)) {
         Ok(loaded) => {
             print_warnings(&loaded);
             for obstacle in loaded.local_obstacles() {

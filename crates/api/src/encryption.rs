@@ -43,6 +43,8 @@ pub struct MemberKeys {
     pub stored: bool,
     /// Whether it also accepts plaintext.
     pub permissive: bool,
+    /// Whether its key file, as last read, would not let it rejoin without its data directory. Older members report `false`.
+    pub key_file_outdated: bool,
 }
 
 /// A request for the next step of a key rotation.
@@ -87,6 +89,8 @@ pub struct RotationStep {
     pub members: usize,
     /// The members that stop the rotation, unless it is forced.
     pub obstacles: Vec<Obstacle>,
+    /// The members whose key files were outdated before this step. Older members are never listed.
+    pub outdated_key_files: Vec<String>,
 }
 
 keywords! {

@@ -75,6 +75,9 @@ checks! {
     /// The agent has a list of services. Not with partial membership.
     #[serde(skip_serializing_if = "Option::is_none")]
     Catalog => catalog: Option<bool>,
+    /// The TLS certificate and its issuer are within their dates. Only on agents that have one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    Certificate => certificate: Option<bool>,
     /// The agent's ring has all members. Only on members of the ring.
     #[serde(skip_serializing_if = "Option::is_none")]
     Ring => ring: Option<bool>,

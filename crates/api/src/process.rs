@@ -90,6 +90,9 @@ pub struct Reloaded {
     pub changed: Vec<String>,
     /// Changed settings that take effect after a restart.
     pub restart: Vec<String>,
+    /// Likely mistakes that did not prevent the reload, each with its remedy.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// The log filter in effect.

@@ -173,6 +173,8 @@ pub use node::tree::{Branch, RecentEvents, Tree};
 pub use node::view::View;
 pub use node::wait::{Coverage, DeliveryReport, ParseCoverageError};
 pub use runtime::disk::Storage;
+#[doc(hidden)]
+pub use runtime::disk::check_format as check_data_format;
 pub use runtime::driver::{Driver, Local, Stack, SubscriberEvent};
 pub use runtime::encrypt::{Encrypt, read_keys};
 pub use runtime::faults::{Faults, Partition, Paused};

@@ -9,6 +9,7 @@ mod dns;
 mod encryption;
 mod events;
 mod failure_detection;
+mod handlers;
 mod health;
 mod history;
 mod http;
@@ -66,6 +67,7 @@ pub(crate) const FEATURES: &[Feature] = &[
     network::FEATURE,
     dns::FEATURE,
     http::FEATURE,
+    handlers::FEATURE,
     storage::FEATURE,
     process::FEATURE,
     // Last, because new tokens may end the very request that asked for the reload.
@@ -94,6 +96,8 @@ pub(crate) struct Feature {
     pub(crate) warnings: fn(&Settings, &Values) -> Vec<Fault>,
     /// Reads its files in the data directory, and may block. A failure counts as invalid settings.
     pub(crate) restore: fn(&mut Launch) -> Result<(), String>,
+    /// Checks, for `bruit config validate`, the files that a later hook than `restore` reads. It may block, but changes nothing.
+    pub(crate) check_data: fn(&Settings) -> Result<(), String>,
     /// Binds its sockets.
     pub(crate) listen: for<'a> fn(&'a mut Launch) -> Step<'a>,
     /// Does the work that must precede the node's first announcement and the first request.
@@ -124,6 +128,7 @@ impl Feature {
         errors: |_, _| Vec::new(),
         warnings: |_, _| Vec::new(),
         restore: |_| Ok(()),
+        check_data: |_| Ok(()),
         listen: |_| Box::pin(ready(Ok(()))),
         prepare: |_| Box::pin(ready(Ok(()))),
         configure: |node, _, _| node,

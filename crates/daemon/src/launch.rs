@@ -1,10 +1,11 @@
 //! What the features assemble while an agent starts.
 
 use crate::api::Http;
+use crate::control::SocketFile;
 use crate::settings::Settings;
 use crate::type_map::TypeMap;
 use anyhow::{Context, Result};
-use bruit_http::Server;
+use bruit_http::{Listener, Server};
 use std::net::SocketAddr;
 use tokio::net::TcpListener;
 
@@ -17,6 +18,10 @@ pub(crate) struct Launch {
     pub(crate) http: Http,
     /// The addresses that [`listen`](Self::listen) has bound.
     pub(crate) http_addresses: Vec<SocketAddr>,
+    /// The sockets on which the API is served, until their servers start.
+    pub(crate) api_listeners: Vec<Listener>,
+    /// The files of the Unix sockets.
+    pub(crate) socket_files: Vec<SocketFile>,
     /// The HTTP servers, which are stopped gracefully when the agent exits.
     pub(crate) servers: Vec<Server>,
 }

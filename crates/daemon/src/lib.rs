@@ -37,7 +37,7 @@ use futures_util::future::join_all;
 use launch::{Launch, Permanent, bind_http};
 use monitoring::Monitoring;
 use sd_notify::NotifyState;
-use settings::{AgentOptions, Loaded, PORT};
+use settings::{AgentOptions, Fault, Faults, Loaded, PORT};
 use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -102,6 +102,23 @@ pub fn run(options: AgentOptions, colours: bool) -> Result<ExitCode> {
     }))
 }
 
+/// Checks that an agent could start from its data directory, without changing it. This blocks. A directory that this user cannot
+/// write to is skipped, because [`Loaded::local_obstacles`] reports it.
+///
+/// # Errors
+/// Returns a fault for the first file that would stop the agent.
+pub fn check_data_dir(loaded: &Loaded) -> Result<(), Faults> {
+    if !loaded.settings.data_dir.as_deref().is_some_and(socket_path::is_writable) {
+        return Ok(());
+    }
+    let checked = restore(loaded).and_then(|_| FEATURES.iter().try_for_each(|feature| (feature.check_data)(&loaded.settings)));
+    checked.map_err(|message| {
+        let mut faults = Faults::default();
+        faults.add(Fault { help: None, ..settings::fault(&loaded.values, "data_dir", message, "") });
+        faults
+    })
+}
+
 /// Begins the start with what commands have changed and saved in the data directory.
 fn restore(loaded: &Loaded) -> Result<Launch, String> {
     let mut launch = Launch { settings: loaded.settings.clone(), ..Launch::default() };
@@ -130,7 +147,7 @@ fn run_on(runtime: &Runtime, options: AgentOptions, loaded: Loaded, log: log::Lo
         drop(listening.routes);
         let monitoring = join_all(listening.monitoring.map(Monitoring::stop));
         tokio::join!(join_all(listening.launch.servers.into_iter().map(Server::stop)), monitoring);
-        remove_socket(&listening.socket);
+        drop(listening.launch.socket_files);
         outcome
     })
 }
@@ -149,9 +166,12 @@ async fn open(mut launch: Launch) -> Result<(Starting, Listening)> {
     }
     let node = bind(&launch).await?;
     let socket = socket_path::socket(&socket_path::folder(), node.name());
-    let control = Listener::Unix(control::bind(&socket).await?, socket.clone());
+    let (control, file) = control::bind(&socket, &control::CONTROL_SOCKET).await?;
+    launch.socket_files.push(file);
+    launch.api_listeners.push(Listener::Unix(control, socket.clone()));
+    launch.api_listeners.extend(http.map(|socket| launch.http.listener(socket)));
     let (router, routes) = startup::router(&launch.http.access);
-    for listener in [Some(control), http.map(|socket| launch.http.listener(socket))].into_iter().flatten() {
+    for listener in std::mem::take(&mut launch.api_listeners) {
         launch.servers.push(Server::start(listener, Arc::clone(&limit), router.clone(), SHUTDOWN_GRACE_PERIOD));
     }
     Ok((node, Listening { launch, socket, monitoring: metrics.map(Monitoring::start), routes }))
@@ -246,12 +266,6 @@ async fn leave(agent: &Agent) -> Result<()> {
 async fn stop(agent: &Agent) {
     if timeout(DISK_FLUSH_TIMEOUT, agent.node.stop()).await.is_err() {
         warn!(target: LOG, "timed out waiting for the disk: unwritten data is lost");
-    }
-}
-
-fn remove_socket(socket: &std::path::Path) {
-    if let Err(error) = std::fs::remove_file(socket) {
-        warn!(target: LOG, %error, socket = %socket.display(), "cannot remove the control socket");
     }
 }
 

@@ -7,6 +7,7 @@ use crate::settings::{self, Fault, Faults, Loaded, Location, Running, SETTINGS};
 use bruit::CallError;
 use bruit_api::process::Reloaded;
 use sd_notify::NotifyState;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedMutexGuard, oneshot};
@@ -35,7 +36,7 @@ pub(super) async fn reload(agent: &Agent) -> Result<Reloaded, Refused> {
         supervisor::notify(&[NotifyState::Ready]);
     }
     match &done {
-        Ok(Reloaded { changed, restart }) => {
+        Ok(Reloaded { changed, restart, .. }) => {
             info!(target: LOG, changed = changed.join(", "), restart = restart.join(", "), "reloaded")
         }
         Err(Refused::Settings(faults)) => {
@@ -82,8 +83,23 @@ async fn read(agent: &Agent) -> Result<(OwnedMutexGuard<()>, Loaded), Faults> {
     Err(faults)
 }
 
-async fn apply(agent: &Agent, read: Loaded) -> Result<Reloaded, Refused> {
+/// Warns of each file that is one of systemd's credentials, since a reload would silently miss a new key in its original.
+fn copied_files(read: &Loaded) -> Vec<Fault> {
+    let Some(directory) = std::env::var_os("CREDENTIALS_DIRECTORY").filter(|path| !path.is_empty()) else { return Vec::new() };
+    let is_copy = |text: &String| Path::new(text).starts_with(&directory);
+    let copied = read.values.iter().filter(|(_, value)| value.texts.iter().any(is_copy));
+    let warning = |name: &str| {
+        let message =
+            format!("{name} is a copy that systemd made at the start, so a reload does not see changes to its original");
+        settings::fault(&read.values, name, message, "restart the agent to apply them, or let it read the original")
+    };
+    copied.map(|(setting, _)| warning(setting.name)).collect()
+}
+
+async fn apply(agent: &Agent, mut read: Loaded) -> Result<Reloaded, Refused> {
+    read.warnings.extend(copied_files(&read));
     log_faults(&read.warnings);
+    let warnings = read.warnings().collect();
     let mut faults = Faults::default();
     FEATURES.iter().flat_map(|feature| (feature.reload_errors)(agent, &read.settings)).for_each(|fault| faults.add(fault));
     if !faults.is_empty() {
@@ -103,7 +119,7 @@ async fn apply(agent: &Agent, read: Loaded) -> Result<Reloaded, Refused> {
     }
     agent.replace(merge_reloadable(&running, read));
     let owned = |names: Vec<&str>| names.into_iter().map(str::to_owned).collect();
-    Ok(Reloaded { changed: owned(changed), restart: owned(restart) })
+    Ok(Reloaded { changed: owned(changed), restart: owned(restart), warnings })
 }
 
 /// Returns the running settings, updated with the new values of the reloadable settings.

@@ -281,6 +281,15 @@ fn is_typo(word: &str, variable: &str) -> bool {
     !COMMON_SUFFIXES.contains(&word) && (word.len() > 5 || strsim::osa_distance(word, variable) < 2)
 }
 
+/// Returns whether Kubernetes has set a variable for a Service whose name starts with `bruit`. `word` follows the prefix.
+fn is_service_link(word: &str, value: &str) -> bool {
+    let parts: Vec<&str> = word.split('_').collect();
+    let is_protocol = |text: &str| ["tcp", "udp", "sctp"].contains(&text);
+    parts.windows(2).any(|pair| matches!(pair, ["service", "host" | "port"]))
+        || parts.windows(3).any(|triple| matches!(triple, ["port", _, protocol] if is_protocol(protocol)))
+        || (parts.last() == Some(&"port") && value.split_once("://").is_some_and(|(protocol, _)| is_protocol(protocol)))
+}
+
 fn environment(all: impl Iterator<Item = (String, OsString)>, faults: &mut Faults, warnings: &mut Vec<Fault>) -> Layer {
     let mut found = Vec::new();
     let ours = all
@@ -289,7 +298,10 @@ fn environment(all: impl Iterator<Item = (String, OsString)>, faults: &mut Fault
         let word = name[PREFIX.len()..].to_lowercase();
         let at = Location::Argument(format!("{name}={}", text.to_string_lossy()));
         let Some(key) = SETTINGS.iter().find(|k| k.variable().is_some_and(|variable| value::same_name(&variable, &word))) else {
-            // Kubernetes sets variables with this prefix for a service named bruit, so report only near misses.
+            if is_service_link(&word, &text.to_string_lossy()) {
+                continue;
+            }
+            // Other programs may use the prefix too, so report only near misses.
             let variables: Vec<String> = SETTINGS.iter().filter_map(Setting::variable).collect();
             let names = || variables.iter().map(String::as_str);
             // `--dns` sets `dns.address`, so BRUIT_DNS is a likely guess.
@@ -316,6 +328,24 @@ fn environment(all: impl Iterator<Item = (String, OsString)>, faults: &mut Fault
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn variables_of_kubernetes_services_are_ignored() {
+        let mut faults = Faults::default();
+        let mut warnings = Vec::new();
+        let links = [
+            ("PORT", "tcp://10.96.0.7:7980"),
+            ("SERVICE_HOST", "10.96.0.7"),
+            ("SERVICE_PORT", "7980"),
+            ("SERVICE_PORT_HTTP", "7980"),
+            ("PORT_53_UDP_ADDR", "10.96.0.7"),
+        ];
+        let names = SETTINGS.iter().filter_map(Setting::variable);
+        let services = names.map(|name| format!("{}_", name.split('_').next().unwrap().to_uppercase())).chain([String::new()]);
+        let all = services.flat_map(|service| links.map(|(suffix, value)| (format!("{PREFIX}{service}{suffix}"), value.into())));
+        let layer = environment(all, &mut faults, &mut warnings);
+        assert!(layer.is_empty() && faults.is_empty() && warnings.is_empty(), "{faults} {warnings:?}");
+    }
 
     #[test]
     fn only_misspelled_variables_are_errors() {

@@ -32,7 +32,7 @@ fn home() -> Option<PathBuf> {
 }
 
 /// Returns whether the directory can be written to, or can be created in its parent.
-fn is_writable(folder: &Path) -> bool {
+pub(crate) fn is_writable(folder: &Path) -> bool {
     let existing = folder.parent().filter(|_| !folder.exists()).unwrap_or(folder);
     rustix::fs::access(existing, rustix::fs::Access::WRITE_OK).is_ok()
 }

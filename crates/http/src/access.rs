@@ -1,7 +1,8 @@
-//! Checks the token and the scope of each request that arrives over TCP, and checks them again whenever the tokens change.
+//! Checks the scope of each request that arrives over TCP or from a handler, and checks it again whenever the tokens change.
 
 use super::caller::Caller;
 use super::problem::Problem;
+use super::router::is_event_stream;
 use super::token::{Token, TokenHash};
 use axum::body::Body;
 use axum::extract::{MatchedPath, Request, State};
@@ -59,11 +60,49 @@ impl AccessControl {
             StatusCode::FORBIDDEN => self.forbidden.fetch_add(1, Ordering::Relaxed),
             _ => return,
         };
-        let (method, route, status) = (&attempt.method, attempt.route.as_ref().map(MatchedPath::as_str), status.as_u16());
+        attempt.route.log_denial(status, caller);
+    }
+}
+
+/// The method of a request and the route that it matches.
+struct Route {
+    method: Method,
+    /// `None` if no route matches the path.
+    pattern: Option<MatchedPath>,
+    declarations: Declarations,
+}
+
+impl Route {
+    fn requirement(&self) -> Option<Requirement> {
+        (self.declarations)(self.method.as_str(), self.pattern.as_ref()?.as_str())
+    }
+
+    /// Checks the scopes of a caller.
+    fn admit(&self, caller: &Caller) -> Result<(), Problem> {
+        match (self.requirement(), &self.pattern) {
+            (Some(Requirement::Public), _) => Ok(()),
+            (Some(Requirement::Scope(scope)), _) => caller.require(&scope),
+            (Some(Requirement::PerKey), _) if key_scopes(caller).next().is_some() => Ok(()),
+            (Some(Requirement::PerKey), _) => caller.require(&Scope::WriteKv(String::new())),
+            // The response is 404.
+            (None, None) => Ok(()),
+            (None, Some(pattern)) => {
+                let detail =
+                    format!("no token may use {} {}, for which this agent declares no scope", self.method, pattern.as_str());
+                Err(Problem::new(StatusCode::FORBIDDEN, ProblemCode::Denied, detail))
+            }
+        }
+    }
+
+    fn log_denial(&self, status: StatusCode, caller: &Caller) {
+        let method = &self.method;
+        let route = self.pattern.as_ref().map(MatchedPath::as_str);
+        let status = status.as_u16();
         // Callers without a token must not be able to fill the log.
-        match caller {
-            Caller::Token { .. } => info!(target: LOG, %method, route, status, by = %caller, "API request denied"),
-            _ => debug!(target: LOG, %method, route, status, by = %caller, "API request denied"),
+        if matches!(caller, Caller::Token { .. } | Caller::Handler { .. }) {
+            info!(target: LOG, %method, route, status, by = %caller, "API request denied");
+        } else {
+            debug!(target: LOG, %method, route, status, by = %caller, "API request denied");
         }
     }
 }
@@ -74,9 +113,18 @@ async fn check(
     mut request: Request,
     next: Next,
 ) -> Response {
-    let Caller::Network { at, tls, .. } = peer else { return next.run(request).await };
-    let (method, route) = (request.method().clone(), request.extensions().get().cloned());
-    let attempt = Arc::new(Attempt { peer, at, tls, presented: bearer(request.headers()), method, route, declarations });
+    let route = Route { method: request.method().clone(), pattern: request.extensions().get().cloned(), declarations };
+    let Caller::Network { at, tls, .. } = peer else {
+        let admitted = if peer.scopes().is_some() { route.admit(&peer) } else { Ok(()) };
+        return match admitted {
+            Ok(()) => next.run(request).await,
+            Err(problem) => {
+                route.log_denial(StatusCode::FORBIDDEN, &peer);
+                problem.into_response()
+            }
+        };
+    };
+    let attempt = Arc::new(Attempt { peer, at, tls, presented: bearer(request.headers()), route });
     let mut tokens = control.tokens.subscribe();
     let caller = attempt.identify(&tokens.borrow_and_update());
     let response = match attempt.admit(&caller) {
@@ -110,10 +158,7 @@ struct Attempt {
     at: SocketAddr,
     tls: bool,
     presented: Option<TokenHash>,
-    method: Method,
-    /// `None` if no route matches the path.
-    route: Option<MatchedPath>,
-    declarations: Declarations,
+    route: Route,
 }
 
 impl Attempt {
@@ -129,27 +174,12 @@ impl Attempt {
         }
     }
 
-    fn requirement(&self) -> Option<Requirement> {
-        (self.declarations)(self.method.as_str(), self.route.as_ref()?.as_str())
-    }
-
     fn admit(&self, caller: &Caller) -> Result<(), Problem> {
-        if matches!(caller, Caller::Network { .. }) {
-            return caller.check_method(&self.method);
-        }
-        match (self.requirement(), caller, &self.route) {
-            (Some(Requirement::Public), ..) => Ok(()),
-            (requirement, Caller::Anonymous { .. }, _) => Err(self.unauthenticated(requirement)),
-            (Some(Requirement::Scope(scope)), ..) => caller.require(&scope),
-            (Some(Requirement::PerKey), ..) if key_scopes(caller).next().is_some() => Ok(()),
-            (Some(Requirement::PerKey), ..) => caller.require(&Scope::WriteKv(String::new())),
-            // The response is 404.
-            (None, _, None) => Ok(()),
-            (None, _, Some(route)) => {
-                let detail =
-                    format!("no token may use {} {}, for which this agent declares no scope", self.method, route.as_str());
-                Err(Problem::new(StatusCode::FORBIDDEN, ProblemCode::Denied, detail))
-            }
+        match (caller, self.route.requirement()) {
+            (Caller::Network { .. }, _) => caller.check_method(&self.route.method),
+            (Caller::Anonymous { .. }, Some(Requirement::Public)) => Ok(()),
+            (Caller::Anonymous { .. }, requirement) => Err(self.unauthenticated(requirement)),
+            _ => self.route.admit(caller),
         }
     }
 
@@ -159,16 +189,18 @@ impl Attempt {
             Some(Requirement::PerKey) => "this request needs a token with the scope `write:kv`, or a prefix of it".into(),
             Some(Requirement::Public) | None => "this request needs a token".into(),
         };
-        let detail = match self.presented {
-            None => needed,
-            Some(_) if self.is_confidential() => format!("the token is unknown or has been revoked; {needed}"),
+        let unauthorized = |detail| Problem::new(StatusCode::UNAUTHORIZED, ProblemCode::Unauthenticated, detail);
+        match self.presented {
+            None => unauthorized(needed),
+            Some(_) if self.is_confidential() => {
+                unauthorized(format!("the token is unknown or has been revoked; {needed}")).with_challenge("invalid_token", None)
+            }
             Some(_) => {
                 let detail = "tokens are refused over plaintext beyond loopback: replace this token, which may have been read in \
                               transit, and give the agent a certificate with tls_cert and tls_key";
-                return Problem::new(StatusCode::FORBIDDEN, ProblemCode::TlsRequired, detail);
+                Problem::new(StatusCode::FORBIDDEN, ProblemCode::TlsRequired, detail).with_challenge("invalid_request", None)
             }
-        };
-        Problem::new(StatusCode::UNAUTHORIZED, ProblemCode::Unauthenticated, detail)
+        }
     }
 
     /// Completes when a change of the tokens disallows the request, for which `admitted` was identified.
@@ -184,7 +216,7 @@ impl Attempt {
 
     /// Only the handler knows which keys a request writes, so the token must keep all of its prefixes.
     fn check_prefixes(&self, before: &Caller, now: &Caller) -> Result<(), Problem> {
-        if matches!(now, Caller::Token { .. }) && self.requirement() == Some(Requirement::PerKey) {
+        if matches!(now, Caller::Token { .. }) && self.route.requirement() == Some(Requirement::PerKey) {
             key_scopes(before).try_for_each(|scope| now.require(&scope))?;
         }
         Ok(())
@@ -207,7 +239,7 @@ fn until_revoked(response: Response, revoked: Revoked) -> Response {
     if response.body().size_hint().exact().is_some() {
         return response;
     }
-    let is_event_stream = response.headers().get(header::CONTENT_TYPE).is_some_and(|kind| kind == "text/event-stream");
+    let is_event_stream = is_event_stream(&response);
     response.map(|body| Body::new(RevocableBody { open: Some((body, revoked)), is_event_stream }))
 }
 

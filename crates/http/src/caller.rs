@@ -29,6 +29,15 @@ pub enum Caller {
         /// Whether the process is allowed to use the socket.
         trusted: bool,
     },
+    /// A local process connected to the socket for handlers.
+    Handler {
+        /// The user id of the process.
+        user: u32,
+        /// The process id, if the operating system reports it.
+        pid: Option<i32>,
+        /// What the socket allows.
+        scopes: Arc<[Scope]>,
+    },
     /// A client connected over TCP to a server that requires no token.
     Network {
         /// The client's address.
@@ -56,8 +65,7 @@ impl Caller {
     /// Identifies a local process. It is trusted if it runs as root, as the agent's user, or in the socket's group. The
     /// socket's file mode normally enforces the same rule; this check still applies if the mode has been loosened.
     pub(super) fn process(credentials: UCred, socket: &Metadata) -> Caller {
-        let trusted =
-            [0, rustix::process::geteuid().as_raw()].contains(&credentials.uid()) || is_in_socket_group(&credentials, socket);
+        let trusted = is_owner(credentials.uid()) || is_in_socket_group(&credentials, socket);
         Caller::Process { user: credentials.uid(), pid: credentials.pid(), trusted }
     }
 
@@ -73,6 +81,7 @@ impl Caller {
     pub fn scopes(&self) -> Option<&[Scope]> {
         match self {
             Caller::Process { .. } | Caller::Network { .. } => None,
+            Caller::Handler { scopes, .. } => Some(scopes),
             Caller::Anonymous { .. } => Some(&[]),
             Caller::Token { token, .. } => Some(&token.scopes),
         }
@@ -94,7 +103,25 @@ impl Caller {
         let held: Vec<String> = self.scopes().into_iter().flatten().map(|scope| format!("`{scope}`")).collect();
         let (who, needed, held) = (self.identity(), scope.to_string(), held.join(", "));
         let detail = format!("{who} lacks the scope `{}`; it has {}", abridge(&needed).escape_debug(), abridge(&held));
-        Err(Problem::new(StatusCode::FORBIDDEN, ProblemCode::MissingScope, detail))
+        let problem = |detail| Problem::new(StatusCode::FORBIDDEN, ProblemCode::MissingScope, detail);
+        Err(match self {
+            Caller::Handler { .. } => problem(detail + " on the socket for handlers, from the agent's setting `handler_scopes`"),
+            _ => problem(detail).with_challenge("insufficient_scope", Some(&needed)),
+        })
+    }
+
+    /// Checks that the caller may be given the cluster's key. A local process may only if it could read the agent's files.
+    ///
+    /// # Errors
+    /// Returns a 403 problem.
+    pub fn require_secrets(&self) -> Result<(), Problem> {
+        match self {
+            Caller::Process { user, .. } | Caller::Handler { user, .. } if !is_owner(*user) => {
+                let detail = format!("user {user} may not obtain a key: run this as the agent's user, or with sudo");
+                Err(Problem::new(StatusCode::FORBIDDEN, ProblemCode::Denied, detail))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Checks that the caller may write the key `key`, or all keys that start with it.
@@ -140,6 +167,11 @@ impl Caller {
     }
 }
 
+/// Returns whether a user is root or the one that runs this process.
+fn is_owner(user: u32) -> bool {
+    [0, rustix::process::geteuid().as_raw()].contains(&user)
+}
+
 fn is_read(method: &Method) -> bool {
     [Method::GET, Method::HEAD].contains(method)
 }
@@ -178,7 +210,7 @@ impl Caller {
     /// Returns the name under which the membership history records this caller's commands.
     pub fn identity(&self) -> String {
         match self {
-            Caller::Process { user, .. } => format!("user {user}"),
+            Caller::Process { user, .. } | Caller::Handler { user, .. } => format!("user {user}"),
             Caller::Network { at, .. } | Caller::Anonymous { at } => at.ip().to_string(),
             Caller::Token { token, .. } => format!("token {}", token.name),
         }
@@ -188,8 +220,10 @@ impl Caller {
 impl fmt::Display for Caller {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Caller::Process { user, pid: Some(pid), .. } => write!(f, "user {user}, process {pid}"),
-            Caller::Process { user, pid: None, .. } => write!(f, "user {user}"),
+            Caller::Process { user, pid, .. } | Caller::Handler { user, pid, .. } => {
+                write!(f, "user {user}")?;
+                pid.map_or(Ok(()), |pid| write!(f, ", process {pid}"))
+            }
             Caller::Network { at, .. } | Caller::Anonymous { at } => at.fmt(f),
             Caller::Token { at, token } => write!(f, "token {}, {at}", token.name),
         }

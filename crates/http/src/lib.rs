@@ -24,5 +24,5 @@ pub use files::Files;
 pub use problem::{JsonResult, Problem, abridge};
 pub use router::{MAX_BODY, Routes, guarded, router};
 pub use server::{Listener, SHUTDOWN_GRACE_PERIOD, Server};
-pub use tls::{BadCertificate, Certificate, Intermediate, crypto_provider, pem_certificates, validity};
+pub use tls::{BadCertificate, Certificate, Intermediate};
 pub use token::{Token, TokenHash};

@@ -10,6 +10,9 @@ use std::borrow::Cow;
 /// Replaces the library's message, whose remedy is a call.
 const NO_RING: &str = "the ring is not enabled on this agent; start it with `--ring ready`, or set `ring = \"ready\"`";
 
+/// The longest scope in a challenge. A scope may quote a key, and proxies limit the size of headers.
+const MAX_CHALLENGE_SCOPE: usize = 256;
+
 /// The number of characters that [`abridge`] keeps at each end of a text.
 const ABRIDGE_KEEP_CHARS: usize = 200;
 
@@ -32,12 +35,14 @@ pub struct Problem {
     detail: String,
     deleted: Option<usize>,
     errors: Option<Vec<SettingError>>,
+    /// The parameters of the Bearer challenge that follow its realm.
+    challenge: Option<Box<str>>,
 }
 
 impl Problem {
     /// Creates a problem with a machine-readable `code` and a human-readable `detail`.
     pub fn new(status: StatusCode, code: ProblemCode, detail: impl Into<String>) -> Problem {
-        Problem { status, code, detail: detail.into(), deleted: None, errors: None }
+        Problem { status, code, detail: detail.into(), deleted: None, errors: None, challenge: None }
     }
 
     /// Returns the human-readable description of the error.
@@ -66,6 +71,15 @@ impl Problem {
         Problem { deleted: Some(keys), ..self }
     }
 
+    /// Adds an error code to the Bearer challenge (RFC 6750 section 3.1), and the scope if the header's syntax allows it.
+    pub(super) fn with_challenge(self, error: &str, scope: Option<&str>) -> Problem {
+        let is_token = |scope: &&str| {
+            scope.len() <= MAX_CHALLENGE_SCOPE && scope.bytes().all(|byte| byte.is_ascii_graphic() && !b"\"\\".contains(&byte))
+        };
+        let scope = scope.filter(is_token).map(|scope| format!(", scope=\"{scope}\"")).unwrap_or_default();
+        Problem { challenge: Some(format!(", error=\"{error}\"{scope}").into()), ..self }
+    }
+
     /// Creates a problem for invalid settings. `errors` lists the individual errors.
     pub fn bad_settings(detail: String, errors: Vec<SettingError>) -> Problem {
         Problem { errors: Some(errors), ..Problem::new(StatusCode::UNPROCESSABLE_ENTITY, ProblemCode::BadConfig, detail) }
@@ -79,7 +93,7 @@ impl Problem {
 
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
-        let Problem { status, code, detail, deleted, errors } = self;
+        let Problem { status, code, detail, deleted, errors, challenge } = self;
         let uri = format!("urn:bruit:problem:{code}");
         let title = code.as_str().replace('-', " ");
         let body = ProblemDetails { uri, title, status: status.as_u16(), code: code.clone(), detail, deleted, errors };
@@ -88,8 +102,9 @@ impl IntoResponse for Problem {
         if status == StatusCode::TOO_MANY_REQUESTS || matches!(code, ProblemCode::NotWhole | ProblemCode::Starting) {
             response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
         }
-        if status == StatusCode::UNAUTHORIZED {
-            response.headers_mut().insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer realm=\"bruit\""));
+        if status == StatusCode::UNAUTHORIZED || challenge.is_some() {
+            let challenge = format!("Bearer realm=\"bruit\"{}", challenge.unwrap_or_default());
+            response.headers_mut().insert(header::WWW_AUTHENTICATE, HeaderValue::try_from(challenge).expect("visible ASCII"));
         }
         response.extensions_mut().insert(code);
         response

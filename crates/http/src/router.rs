@@ -3,8 +3,8 @@
 use super::caller::Caller;
 use super::problem::Problem;
 use axum::extract::{DefaultBodyLimit, Request};
-use axum::http::{Method, StatusCode};
-use axum::middleware::{Next, from_fn};
+use axum::http::{HeaderValue, Method, StatusCode, header};
+use axum::middleware::{Next, from_fn, map_response};
 use axum::response::{IntoResponse, Response};
 use axum::routing::MethodRouter;
 use axum::{Extension, Router};
@@ -37,6 +37,7 @@ pub fn guarded(router: Router) -> Router {
         })
         .layer(DefaultBodyLimit::max(MAX_BODY))
         .layer(from_fn(enforce_timeout))
+        .layer(map_response(disable_proxy_buffering))
         .layer(from_fn(check_access))
 }
 
@@ -50,6 +51,18 @@ async fn check_access(Extension(caller): Extension<Caller>, request: Request, ne
         info!(target: "bruit::agent::api", method = %parts.method, path = parts.uri.path(), by = %caller, "API request");
     }
     next.run(Request::from_parts(parts, body)).await
+}
+
+pub(super) fn is_event_stream(response: &Response) -> bool {
+    response.headers().get(header::CONTENT_TYPE).is_some_and(|kind| kind == "text/event-stream")
+}
+
+/// By default, nginx holds a response back until its buffer is full.
+async fn disable_proxy_buffering(mut response: Response) -> Response {
+    if is_event_stream(&response) {
+        response.headers_mut().insert("x-accel-buffering", HeaderValue::from_static("no"));
+    }
+    response
 }
 
 async fn enforce_timeout(request: Request, next: Next) -> Response {

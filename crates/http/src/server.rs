@@ -9,6 +9,7 @@ use super::tls::{Accepted, Certificate, plaintext_refusal};
 use axum::Router;
 use axum::body::Body;
 use axum::http::{Request, Response};
+use bruit_api::access::Scope;
 use hyper::body::{Bytes, Frame, Incoming, SizeHint};
 use hyper::server::conn::http1;
 use hyper::service::{Service, service_fn};
@@ -61,6 +62,8 @@ enum Purpose {
 pub enum Listener {
     /// A Unix socket and its path. The file's group and mode determine which users may connect.
     Unix(UnixListener, PathBuf),
+    /// A Unix socket on which every user who can connect has these scopes.
+    Handlers(UnixListener, Arc<[Scope]>),
     /// A TCP socket.
     Tcp(TcpListener),
     /// A TCP socket that serves TLS while the channel holds a certificate. Each new connection uses the latest one.
@@ -79,6 +82,15 @@ impl Listener {
                 let caller = Caller::process(stream.peer_cred()?, &std::fs::metadata(file)?);
                 let _ = SockRef::from(&stream).set_send_buffer_size(SEND_BUFFER_SIZE);
                 (Box::new(stream), caller)
+            }
+            Listener::Handlers(listener, scopes) => {
+                let (stream, _) = listener.accept().await?;
+                let credentials = stream.peer_cred()?;
+                let _ = SockRef::from(&stream).set_send_buffer_size(SEND_BUFFER_SIZE);
+                (
+                    Box::new(stream),
+                    Caller::Handler { user: credentials.uid(), pid: credentials.pid(), scopes: Arc::clone(scopes) },
+                )
             }
             Listener::Tcp(listener) | Listener::Tls(listener, _) => {
                 let (stream, at) = listener.accept().await?;

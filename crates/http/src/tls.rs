@@ -5,17 +5,15 @@ use super::server::Io;
 use axum::Router;
 use axum::http::StatusCode;
 use bruit_api::problem::ProblemCode;
-use rustls::crypto::CryptoProvider;
-use rustls::pki_types::pem::{self, PemObject};
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use bruit_tls::{crypto_provider, pem_certificates, pem_private_key, validity};
+use rustls::pki_types::CertificateDer;
 use rustls::{InconsistentKeys, ServerConfig};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::SystemTime;
 use std::{fmt, io};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio_rustls::TlsAcceptor;
-use x509_parser::certificate::X509Certificate;
 
 /// The first byte of a TLS connection: the content type of a handshake record (RFC 8446 section 5.1).
 const HANDSHAKE_RECORD: u8 = 22;
@@ -54,68 +52,23 @@ pub(super) enum Accepted {
     Plaintext(Box<dyn Io>),
 }
 
-/// Returns the cryptography for both sides of TLS.
-#[allow(deprecated, reason = "ring has no post-quantum key exchange, but deny.toml rules out aws-lc, which has")]
-pub fn crypto_provider() -> Arc<CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
-}
-
-/// Parses all certificates of a PEM file.
-///
-/// # Errors
-/// Returns the reason if the file is malformed or has no certificate.
-pub fn pem_certificates(text: &str) -> Result<Vec<CertificateDer<'static>>, String> {
-    match CertificateDer::pem_slice_iter(normalize(text).as_bytes()).collect::<Result<Vec<_>, _>>() {
-        Ok(all) if all.is_empty() => Err("it has no `BEGIN CERTIFICATE` section: give a PEM file".into()),
-        Ok(all) if all.iter().any(|certificate| validity(certificate).is_none()) => {
-            Err("a certificate in it is malformed".into())
-        }
-        Ok(all) => Ok(all),
-        Err(error) => Err(describe(&error).into()),
-    }
-}
-
-/// Returns the period in which a certificate is valid, or `None` if it is malformed.
-pub fn validity(certificate: &[u8]) -> Option<RangeInclusive<SystemTime>> {
-    Some(period(&parse(certificate)?))
-}
-
-fn parse(certificate: &[u8]) -> Option<X509Certificate<'_>> {
-    x509_parser::parse_x509_certificate(certificate).ok().map(|(_, parsed)| parsed)
-}
-
-fn period(certificate: &X509Certificate<'_>) -> RangeInclusive<SystemTime> {
-    let time = |time: x509_parser::time::ASN1Time| UNIX_EPOCH + Duration::from_secs(time.timestamp().try_into().unwrap_or(0));
-    time(certificate.validity().not_before)..=time(certificate.validity().not_after)
-}
-
 /// Follows the issuers' names from the first certificate, and prefers the issuer that expires last. A self-signed root is left
 /// out, because clients use their own copy of it.
 fn intermediates(chain: &[CertificateDer<'_>]) -> Vec<Intermediate> {
+    let parse = |der| Some((x509_parser::parse_x509_certificate(der).ok()?.1, validity(der)?));
     let mut unused: Vec<_> = chain.iter().filter_map(|certificate| parse(certificate)).collect();
-    let (mut current, mut path) = (unused.remove(0), Vec::new());
+    let mut current = unused.remove(0).0;
+    let mut path = Vec::new();
     loop {
-        let (issuers, others): (Vec<_>, _) = unused.into_iter().partition(|c| c.subject().as_raw() == current.issuer().as_raw());
-        let issuer = issuers.into_iter().max_by_key(|issuer| *period(issuer).end());
-        let Some(issuer) = issuer.filter(|issuer| issuer.subject().as_raw() != issuer.issuer().as_raw()) else { return path };
-        path.push(Intermediate { subject: issuer.subject().to_string(), validity: period(&issuer) });
-        (current, unused) = (issuer, others);
-    }
-}
-
-/// Removes the indentation that a file keeps when it is copied out of YAML, and separates files that were concatenated with a
-/// byte order mark or without a final newline. The parser would silently skip the second of them.
-fn normalize(text: &str) -> String {
-    let separated = text.replace('\u{feff}', "").replace("----------BEGIN ", "-----\n-----BEGIN ");
-    separated.lines().flat_map(|line| [line.trim(), "\n"]).collect()
-}
-
-/// Describes an error without quoting the file, which may hold a key.
-fn describe(error: &pem::Error) -> &'static str {
-    match error {
-        pem::Error::NoItemsFound => "it has no `BEGIN PRIVATE KEY` section: give a PEM file",
-        pem::Error::MissingSectionEnd { .. } => "a PEM section has no END line: the file may be truncated",
-        _ => "it is not valid PEM",
+        let (issuers, others): (Vec<_>, _) =
+            unused.into_iter().partition(|(candidate, _)| candidate.subject().as_raw() == current.issuer().as_raw());
+        let latest = issuers.into_iter().max_by_key(|(_, validity)| *validity.end());
+        let Some((issuer, validity)) = latest.filter(|(issuer, _)| issuer.subject().as_raw() != issuer.issuer().as_raw()) else {
+            return path;
+        };
+        path.push(Intermediate { subject: issuer.subject().to_string(), validity });
+        current = issuer;
+        unused = others;
     }
 }
 
@@ -125,12 +78,9 @@ impl Certificate {
     /// # Errors
     /// Fails if either is malformed, or if they do not belong together.
     pub fn from_pem(chain: &str, key: &str) -> Result<Certificate, BadCertificate> {
-        let chain = pem_certificates(chain).map_err(BadCertificate::Chain)?;
+        let chain = pem_certificates(chain).map_err(|why| BadCertificate::Chain(why.into()))?;
         let validity = validity(&chain[0]).expect("the certificate has been parsed");
-        let key = PrivateKeyDer::from_pem_slice(normalize(key).as_bytes()).map_err(|error| {
-            let encrypted = "the key is protected by a passphrase: remove it with `openssl pkey`";
-            BadCertificate::Key(if key.contains("ENCRYPTED") { encrypted } else { describe(&error) }.into())
-        })?;
+        let key = pem_private_key(key).map_err(|why| BadCertificate::Key(why.into()))?;
         let builder = ServerConfig::builder_with_provider(crypto_provider());
         let builder = builder.with_safe_default_protocol_versions().expect("the provider supports the default versions");
         let mut config = builder.with_no_client_auth().with_single_cert(chain.clone(), key).map_err(|error| match error {

@@ -30,6 +30,13 @@ impl Report {
         self.nodes.iter().any(NodeReport::is_answering)
     }
 
+    /// Returns the number of nodes that answer. An alias is assumed to be one of those that answer at their own addresses.
+    pub fn answering(&self) -> usize {
+        let count = |alias: bool| self.nodes.iter().filter(|node| node.is_answering() && node.alias == alias).count();
+        let running = self.members.iter().filter(|named| named.member.status.is_running()).count();
+        count(false).max(count(true).min(running.max(1)))
+    }
+
     /// Returns the number of members with each status.
     pub fn counts(&self) -> BTreeMap<Status, usize> {
         let mut counts = BTreeMap::new();
@@ -47,6 +54,10 @@ pub struct NodeReport {
     pub age_seconds: Option<u64>,
     /// Why the latest request failed.
     pub error: Option<String>,
+    /// Whether no member has this address. The node may then be the same as another one, which its answers do not reveal.
+    pub alias: bool,
+    /// Whether its last answer was plaintext although the client has a key.
+    pub unauthenticated: bool,
 }
 
 impl NodeReport {

@@ -4,6 +4,7 @@
 //! that they report as failed: such a member is either down, or has a different view.
 
 use crate::report::NamedMember;
+use crate::tracker::MAX_NODES;
 use crate::view::Status;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -16,7 +17,12 @@ const RETRY_AFTER: Duration = Duration::from_secs(60);
 
 pub(crate) struct Selection {
     seeds: Vec<SocketAddr>,
+    /// The number of nodes that the user wants asked.
+    wanted: usize,
+    /// The number of slots.
     limit: usize,
+    /// The seeds that are not asked, because they are other addresses of nodes that are.
+    redundant: BTreeSet<SocketAddr>,
     /// The nodes that are asked, oldest first.
     slots: Vec<Slot>,
     /// The time at which each node may be tried again. It holds only seeds and current members.
@@ -33,7 +39,7 @@ struct Slot {
 
 impl Selection {
     pub(crate) fn new(seeds: Vec<SocketAddr>, limit: usize) -> Selection {
-        Selection { seeds, limit, slots: Vec::new(), retry_at: BTreeMap::new() }
+        Selection { seeds, wanted: limit, limit, redundant: BTreeSet::new(), slots: Vec::new(), retry_at: BTreeMap::new() }
     }
 
     pub(crate) fn seeds(&self) -> &[SocketAddr] {
@@ -42,6 +48,15 @@ impl Selection {
 
     pub(crate) fn set_seeds(&mut self, seeds: Vec<SocketAddr>) {
         self.seeds = seeds;
+    }
+
+    /// Takes the seeds that may be other addresses of members. Unless they would fill all slots, they get additional ones.
+    pub(crate) fn set_aliases(&mut self, aliases: &BTreeSet<SocketAddr>, are_redundant: bool) {
+        self.redundant = if are_redundant { aliases.clone() } else { BTreeSet::new() };
+        self.slots.retain(|slot| !self.redundant.contains(&slot.node));
+        let asked = self.nodes().filter(|node| aliases.contains(node)).count();
+        self.limit = if asked < self.wanted { (self.wanted + asked).min(MAX_NODES) } else { self.wanted };
+        self.slots.truncate(self.limit);
     }
 
     pub(crate) fn nodes(&self) -> impl Iterator<Item = SocketAddr> {
@@ -92,7 +107,7 @@ impl Selection {
             self.slots.retain(|slot| slot.failing_since.is_none() || known.contains(&slot.node));
         }
         let running = present.filter(|named| named.member.status != Status::Failed).filter_map(|named| named.member.address);
-        let running = self.seeds.iter().copied().chain(running);
+        let running = self.seeds.iter().copied().filter(|seed| !self.redundant.contains(seed)).chain(running);
         let (running, failed) = (self.candidates(running, now), self.candidates(reported_failed.iter().copied(), now));
         let awaits_trial = !views_differ && self.assign_trial(&failed, reported_failed, now);
         let unassigned = running.into_iter().filter(|node| !self.assign(*node, false, now)).count();

@@ -42,6 +42,8 @@ pub struct Tracker {
     selection: Selection,
     /// The nodes that are being asked, and the seeds whose last request failed.
     answers: BTreeMap<SocketAddr, Answers>,
+    /// The seeds that are the address of no member in their own last view.
+    aliases: BTreeSet<SocketAddr>,
     first_seen: BTreeMap<Identity, Duration>,
     reported_failed: BTreeSet<SocketAddr>,
     answered_at: Option<Duration>,
@@ -61,6 +63,7 @@ impl Tracker {
         Tracker {
             selection: Selection::new(seeds, nodes),
             answers: BTreeMap::new(),
+            aliases: BTreeSet::new(),
             first_seen: BTreeMap::new(),
             reported_failed: BTreeSet::new(),
             answered_at: None,
@@ -73,6 +76,7 @@ impl Tracker {
 
     /// Replaces the seeds, whose names may have been resolved again.
     pub fn set_seeds(&mut self, seeds: Vec<SocketAddr>) {
+        self.aliases.retain(|alias| seeds.contains(alias));
         self.selection.set_seeds(seeds);
     }
 
@@ -98,7 +102,13 @@ impl Tracker {
         self.has_new_answers = true;
         let answers = self.answers.entry(node).or_default();
         match &outcome {
-            Ok(_) => {
+            Ok(view) => {
+                let is_listed = view.members.values().any(|member| member.address == Some(node));
+                if is_listed {
+                    self.aliases.remove(&node);
+                } else if self.selection.seeds().contains(&node) {
+                    self.aliases.insert(node);
+                }
                 (answers.answered_at, self.answered_at) = (Some(now), Some(now));
                 self.selection.on_answer(node);
             }
@@ -119,6 +129,7 @@ impl Tracker {
             self.compare_views(now);
         }
         let views_differ = self.first_seen.keys().any(|(kind, ..)| *kind != Kind::Schema);
+        self.selection.set_aliases(&self.aliases, self.first_seen.is_empty() && self.all_members_answer());
         let has_untried_nodes = self.selection.update(&self.report.members, &self.reported_failed, views_differ, now);
         let selection = &self.selection;
         let is_failed_seed =
@@ -131,6 +142,8 @@ impl Tracker {
             address: *address,
             age_seconds: age(answers.answered_at),
             error: answers.latest.as_ref().and_then(|latest| latest.as_ref().err().cloned()),
+            alias: self.aliases.contains(address),
+            unauthenticated: matches!(answers.latest, Some(Ok(View { is_unauthenticated: true, .. }))),
         };
         self.report.nodes = self.answers.iter().map(node).collect();
         self.report.age_seconds = age(self.answered_at);
@@ -138,6 +151,13 @@ impl Tracker {
         let awaits_views =
             self.report.is_current() && (self.first_seen.len() > self.report.disagreements.len() || self.has_pending);
         self.report.settled = !awaits_views && (!awaits_nodes || self.remaining_failures == 0);
+    }
+
+    /// Returns whether every running member answers at its own address, so that an alias can add nothing.
+    fn all_members_answer(&self) -> bool {
+        let answers = |address| self.answers.get(&address).is_some_and(|answers| matches!(answers.latest, Some(Ok(_))));
+        let mut running = self.report.members.iter().filter(|named| named.member.status.is_running()).peekable();
+        running.peek().is_some() && running.all(|named| named.member.address.is_some_and(answers))
     }
 
     fn compare_views(&mut self, now: Duration) {

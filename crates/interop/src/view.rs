@@ -13,6 +13,8 @@ pub struct View {
     pub members: BTreeMap<String, Member>,
     /// Recent user events, oldest first. Cassandra has none.
     pub events: Vec<UserEvent>,
+    /// Whether the node replied in plaintext although the client has a key.
+    pub is_unauthenticated: bool,
 }
 
 /// A member, as one node sees it.

@@ -67,8 +67,10 @@ impl Keys {
 
     /// Returns the status of a member that stores these keys and requires encryption.
     pub fn status(&self) -> Status {
-        let keys = self.ids().take(KeyRing::MAX).collect();
-        Status { keys, epoch: self.epoch, proposal: self.proposal, is_volatile: false, is_permissive: false }
+        let keys: Vec<KeyId> = self.ids().take(KeyRing::MAX).collect();
+        // Each side must accept the key with which the other encrypts.
+        let is_file_outdated = !(self.file.contains(&keys[0]) && self.file.first().is_some_and(|id| keys.contains(id)));
+        Status { keys, epoch: self.epoch, proposal: self.proposal, is_volatile: false, is_permissive: false, is_file_outdated }
     }
 
     /// Returns whether a rotation has changed these keys. Until then they are those of the key file, and need not be stored.

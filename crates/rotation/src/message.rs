@@ -16,7 +16,7 @@ const REPLY: u8 = 128;
 const FORCED: u8 = 0x01;
 const DECIDED: u8 = 0x02;
 
-/// The maximum size of a status, an error or a wrapped key, in bytes. The longest status of this version has 160.
+/// The maximum size of a status, an error or a wrapped key, in bytes. The longest status of this version has 174.
 const MAX_FIELD: usize = 1024;
 
 /// A coordinator's request to a member.

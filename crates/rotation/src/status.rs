@@ -38,6 +38,8 @@ pub struct Status {
     pub is_volatile: bool,
     /// Whether the member accepts plaintext, in which case it takes no part in rotations.
     pub is_permissive: bool,
+    /// Whether the key file alone would not let the member communicate with one that has its keys.
+    pub is_file_outdated: bool,
 }
 
 impl Status {
@@ -55,6 +57,7 @@ impl Status {
             proposal: field("proposal").map_or(Some(None), |proposal| Proposal::parse(proposal).map(Some))?,
             is_volatile: field("stored") == Some("no"),
             is_permissive: field("encrypt") == Some("permissive"),
+            is_file_outdated: field("file") == Some("outdated"),
         })
     }
 }
@@ -69,6 +72,7 @@ impl fmt::Display for Status {
             write!(f, " proposal={proposal}")?;
         }
         f.write_str(if self.is_volatile { " stored=no" } else { "" })?;
+        f.write_str(if self.is_file_outdated { " file=outdated" } else { "" })?;
         f.write_str(if self.is_permissive { " encrypt=permissive" } else { "" })
     }
 }

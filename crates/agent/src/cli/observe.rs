@@ -47,7 +47,7 @@ pub(crate) struct CassandraOptions {
     #[arg(long, value_name = "NAME")]
     pub(crate) cluster: Option<String>,
     /// The address at which the nodes can connect to this machine to reply. The default is the local address that leads to the
-    /// first node, and a free port.
+    /// first node, and the first free port from 17946 to 17961.
     #[arg(long, value_name = "IP[:PORT]", value_parser = advertised)]
     pub(crate) advertise: Option<SocketAddr>,
     /// Print each SYN and ACK.

@@ -57,7 +57,7 @@ pub(super) fn trusted_certificates() -> Result<Vec<CertificateDer<'static>>, Fai
     let Some(path) = ca_file() else { return Ok(Vec::new()) };
     let mut last = LAST.lock().unwrap_or_else(PoisonError::into_inner);
     if last.is_empty() || path.is_file() {
-        match read_text(&path).map_err(|error| error.to_string()).and_then(|text| bruit_http::pem_certificates(&text)) {
+        match read_text(&path).map_err(|error| error.to_string()).and_then(|text| Ok(bruit_tls::pem_certificates(&text)?)) {
             Ok(certificates) => *last = certificates,
             Err(why) if last.is_empty() => return Err(unusable(&format!("the CA file {}", path.display()), &why)),
             // The file is probably being replaced.

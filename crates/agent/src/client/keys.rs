@@ -34,12 +34,17 @@ struct Outcome {
     members: usize,
     /// The members that stopped the rotation, or that `--force` disregarded.
     obstacles: Vec<Obstacle>,
+    /// The members whose key files lack the key in use.
+    outdated_key_files: Vec<String>,
     elapsed_ms: u64,
 }
 
 pub(super) async fn rotate(options: &RotateOptions, agent: Option<&str>, format: Format) -> Result<ExitCode, Failure> {
     let saved = options.out.as_deref().map(inspect_out_file).transpose()?.flatten();
     let mut connection = find::agent(agent).await?.into_checked_connection().await?;
+    if options.out.is_some() {
+        check_export(&mut connection).await?;
+    }
     let bar = output::progress(PHASES.len() as u64, "rotating");
     let outcome = run(&mut connection, options, saved, &bar).await;
     bar.finish_and_clear();
@@ -79,7 +84,8 @@ async fn run(
         outcome.obstacles.extend(step.obstacles);
         if matches!(step.phase, Phase::Done | Phase::Blocked) {
             let (complete, elapsed_ms) = (step.phase == Phase::Done, start.elapsed().as_millis() as u64);
-            return Ok(Outcome { complete, key: step.key, members: step.members, elapsed_ms, ..outcome });
+            let RotationStep { key, members, outdated_key_files, .. } = step;
+            return Ok(Outcome { complete, key, members, outdated_key_files, elapsed_ms, ..outcome });
         }
     }
     let text = format!("the rotation did not finish in {MAX_STEPS} steps; `bruit keys ls --cluster` shows who lacks the key");
@@ -116,6 +122,12 @@ fn inspect_out_file(path: &Path) -> Result<Option<String>, Failure> {
     }
 }
 
+/// Checks that this user may obtain keys, by asking for one that does not exist. A later refusal would leave a rotation unfinished.
+async fn check_export(connection: &mut Connection) -> Result<(), Failure> {
+    let reply = connection.request(&Request::with_body("POST", "/v1/keys/export", &KeyExport { key: "00000000".into() })).await?;
+    if reply.has_code(&ProblemCode::Denied) { reply.into_body().map(drop) } else { Ok(()) }
+}
+
 async fn save_key(connection: &mut Connection, id: &str, path: &Path) -> Result<(), Failure> {
     let reply = connection.request(&Request::with_body("POST", "/v1/keys/export", &KeyExport { key: id.into() })).await?;
     // The errors of a decoder could quote the key.
@@ -146,6 +158,16 @@ fn print_outcome(outcome: &Outcome, options: &RotateOptions) {
     }
     if let Some(path) = options.out.as_ref().filter(|_| outcome.key.is_some()) {
         println!("the key {key} is in {}", path.display());
+    }
+    if !outcome.outdated_key_files.is_empty() {
+        let count = outcome.outdated_key_files.len();
+        let source =
+            options.out.as_ref().map_or("`keyring` from a member's data directory".into(), |path| path.display().to_string());
+        eprintln!(
+            "bruit: warning: the key file is outdated on {count} member{}, so a new or rebuilt agent cannot join with it: replace it \
+             with {source} on each machine, and reload",
+            if count == 1 { "" } else { "s" }
+        );
     }
     for Obstacle { node, detail, .. } in &outcome.obstacles {
         eprintln!("bruit: {}{} {}", if outcome.complete { "warning: " } else { "" }, sanitize(node), sanitize(detail));

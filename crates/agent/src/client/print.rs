@@ -203,6 +203,7 @@ pub(super) fn member_keys(members: &[MemberKeys]) {
             member.keys.is_empty().then(|| "too old, a library node, or not encrypting".into()),
             member.rotating_to.as_ref().map(|key| format!("rotating to {key}")),
             (!member.keys.is_empty() && !member.stored).then(|| "unable to persist".into()),
+            member.key_file_outdated.then(|| "key file is outdated".into()),
             member.permissive.then(|| "accepts plaintext".into()),
         ];
         let notes: Vec<String> = notes.into_iter().flatten().collect();
@@ -226,7 +227,10 @@ fn reachability(Reachability { asked, answered, silent, rtt_us }: &Reachability)
     silent.iter().for_each(|name| println!("no response: {}", sanitize(name)));
 }
 
-fn reload(Reloaded { changed, restart }: &Reloaded) {
+fn reload(Reloaded { changed, restart, warnings }: &Reloaded) {
+    for warning in warnings {
+        eprintln!("warning: {}", sanitize(warning));
+    }
     if changed.is_empty() && restart.is_empty() {
         println!("no settings changed");
     }

@@ -13,6 +13,7 @@ type Facts = BTreeMap<String, String>;
 pub(super) struct ChangeLog {
     has_printed_view: bool,
     errors: Facts,
+    unauthenticated: Facts,
     members: Facts,
     generations: Facts,
     disagreements: Facts,
@@ -45,6 +46,9 @@ impl ChangeLog {
             }
         }
         lines.extend(replace(&mut self.errors, errors, None));
+        let plaintext = report.nodes.iter().filter(|node| node.unauthenticated);
+        let plaintext = plaintext.map(|node| (format!("node {}", node.address), render::UNAUTHENTICATED.into()));
+        lines.extend(replace(&mut self.unauthenticated, plaintext.collect(), None));
 
         let members = report.members.iter().map(|named| {
             let subject = format!("member {}", render::remote(&named.name));

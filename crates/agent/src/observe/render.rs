@@ -10,6 +10,7 @@ const MAX_TEXT: usize = 512;
 const MAX_LISTED: usize = 4;
 /// The number of user events that are shown.
 const MAX_EVENTS: usize = 5;
+pub(super) const UNAUTHENTICATED: &str = "its replies are not encrypted, so they could be forged";
 
 /// Returns the complete report, with a blank line between its sections.
 pub(super) fn all(report: &Report) -> Vec<String> {
@@ -23,8 +24,7 @@ pub(super) fn join(sections: impl IntoIterator<Item = Vec<String>>) -> Vec<Strin
 /// Returns the member counts, and a line for each node that is asked.
 pub(super) fn summary(report: &Report) -> Vec<String> {
     let counts: Vec<_> = report.counts().iter().map(|(status, count)| format!("{count} {status}")).collect();
-    let answering = report.nodes.iter().filter(|node| node.is_answering()).count();
-    let verdict = match (answering, report.disagreements.len(), report.age_seconds) {
+    let verdict = match (report.answering(), report.disagreements.len(), report.age_seconds) {
         (0, _, None) => "no node has answered".into(),
         (0, _, Some(age)) => format!("no node answers, so this view is {} old", seconds(age)),
         (_, 0, _) if !report.settled => awaited(report),
@@ -36,7 +36,11 @@ pub(super) fn summary(report: &Report) -> Vec<String> {
     let headline = if counts.is_empty() { verdict } else { format!("{}; {verdict}", counts.join(", ")) };
     let node = |node: &NodeReport| match (&node.error, node.age_seconds) {
         (Some(error), _) => format!("  {}: {}", node.address, sanitize(error)),
-        (None, Some(age)) => format!("  {} answered {} ago", node.address, seconds(age)),
+        (None, Some(age)) => {
+            let alias = if node.alias { "; no member has this address" } else { "" };
+            let plaintext = if node.unauthenticated { format!("; {UNAUTHENTICATED}") } else { String::new() };
+            format!("  {} answered {} ago{alias}{plaintext}", node.address, seconds(age))
+        }
         (None, None) => format!("  {} is being asked", node.address),
     };
     [headline].into_iter().chain(report.nodes.iter().map(node)).chain(unasked(report)).collect()
@@ -164,7 +168,13 @@ mod tests {
         {
             let values = [(bad(), vec![bad()])].into();
             let report = Report {
-                nodes: vec![NodeReport { address: ([10, 0, 0, 1], 1).into(), age_seconds: None, error: Some("\u{1b}".into()) }],
+                nodes: vec![NodeReport {
+                    address: ([10, 0, 0, 1], 1).into(),
+                    age_seconds: None,
+                    error: Some("\u{1b}".into()),
+                    alias: false,
+                    unauthenticated: false,
+                }],
                 members: vec![NamedMember { name: bad(), member: Member { address: None, status: Status::Alive, details } }],
                 disagreements: vec![Disagreement { kind: Kind::Tags, member: Some(bad()), seconds: 9, values }],
                 events: vec![UserEvent { time: 1, name: bad(), payload: bad() }],

@@ -3,10 +3,12 @@
 mod chain;
 mod client;
 mod encodings;
+mod openssl;
 mod reload;
 mod scopes;
 mod settings;
 mod transport;
+mod verdicts;
 
 use crate::debian::{have, skipped};
 use crate::machine::{Agent, Machine, assert_exit, text};

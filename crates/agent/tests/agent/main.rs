@@ -40,6 +40,7 @@ mod monitoring;
 mod name_server;
 mod namespaces;
 mod network_faults;
+mod nginx;
 mod observe;
 mod outages;
 mod package;

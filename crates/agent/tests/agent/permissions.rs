@@ -111,3 +111,49 @@ fn tcp_is_read_only_unless_bound_to_loopback() {
         assert_stderr(&machine.bruit(&[change, &["--agent", &at]].concat()), 4, &["the API is read-only"]);
     }
 }
+
+#[test]
+fn member_of_socket_group_cannot_obtain_the_key() {
+    let machine = Machine::new();
+    let bruit = copy_binary(&machine);
+    let run_as_member = |args: &[&str]| {
+        let mut command = Command::new("setpriv");
+        command.args(["--reuid", NOBODY, "--regid", NOBODY, "--groups", "0"]).arg(&bruit).args(args);
+        command.env("XDG_RUNTIME_DIR", &machine.0).env_remove("BRUIT_AGENT").output()
+    };
+    std::fs::set_permissions(&machine.0, std::fs::Permissions::from_mode(0o777)).expect("the mode is changed");
+    if !run_as_member(&["version"]).is_ok_and(|out| out.status.success()) {
+        return skipped("another user", "this needs root and setpriv");
+    }
+    let _a = machine.start("a", &["--key-file", &machine.key("cluster.key"), "--data-dir", &machine.path("data")]);
+    let before = machine.json(&["keys", "ls"]);
+    let out = run_as_member(&["keys", "rotate", "--out", &machine.path("new.key")]).expect("the command runs");
+    assert_stderr(&out, 4, &["may not obtain a key", "sudo"]);
+    assert_eq!(machine.json(&["keys", "ls"]), before, "no rotation must have begun");
+    assert!(!machine.0.join("new.key").exists());
+}
+
+#[test]
+fn handler_socket_allows_only_its_scopes() {
+    let machine = Machine::new();
+    let socket = machine.path("handlers/agent.sock");
+    let run = |line: &str| machine.run(&format!("{line} --agent {socket}"));
+    let (agent, _) = machine.start("a", &["--handler-socket", &socket]);
+    assert_exit(&run("wait --ready --timeout 2m"), 0);
+    assert_exit(&run("members"), 0);
+    for line in ["leave", "reload", "keys rotate", "tags --set a=b", "event deploy", "kv put app/a 1", "config show"] {
+        assert_stderr(&run(line), 4, &["lacks the scope", "handler_scopes"]);
+    }
+    agent.terminate();
+    assert!(!std::path::Path::new(&socket).exists());
+
+    let _a = machine.start("a", &["--handler-socket", &socket, "--handler-scope", "read,write:kv:app/"]);
+    assert_exit(&run("wait --ready --timeout 2m"), 0);
+    assert_exit(&run("kv put app/a 1"), 0);
+    assert_exit(&run("kv put other 1"), 4);
+    assert_exit(&run("query ping"), 4);
+
+    let file = machine.write("precious", "data");
+    assert_stderr(&machine.bruit(&["agent", "--handler-socket", &file]), 78, &["is not a socket"]);
+    assert_eq!(machine.read("precious"), "data");
+}

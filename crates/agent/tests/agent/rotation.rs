@@ -360,3 +360,53 @@ fn a_key_is_not_exported_in_plaintext_beyond_loopback() {
     std::io::Read::read_exact(&mut connection, &mut status).unwrap();
     assert_eq!(text(&status), "HTTP/1.0 403");
 }
+
+#[test]
+fn outdated_key_files_and_unfinished_rotations_are_reported() {
+    let cluster = Cluster::new();
+    let machine = &cluster.machine;
+    let _a = cluster.start("a");
+    cluster.await_members(&["a"], 1);
+    let assert_gauges = |outdated: u8, unfinished: u8| {
+        let metrics = post(machine, "GET", "/metrics", "").1;
+        let expected =
+            [format!("\nbruit_key_file_outdated {outdated}\n"), format!("\nbruit_key_rotation_unfinished {unfinished}\n")];
+        assert!(expected.iter().all(|line| metrics.contains(line)), "{expected:?}: {metrics}");
+        assert_eq!(machine.json(&["keys", "ls", "--cluster"])[0]["key_file_outdated"], outdated == 1);
+    };
+    assert_gauges(0, 0);
+    cluster.interrupt_after("install");
+    assert_gauges(0, 1);
+    assert_stderr(&machine.run("keys rotate"), 0, &["the key file is outdated on 1 member", "`keyring`"]);
+    assert_gauges(1, 0);
+    assert!(text(&machine.run("keys ls --cluster").stdout).contains("key file is outdated"));
+
+    fs::copy(machine.path("a/keyring"), &cluster.key_file).unwrap();
+    assert_exit(&machine.run("reload"), 0);
+    assert_gauges(0, 0);
+}
+
+#[test]
+fn validation_refuses_each_file_of_the_data_directory_that_stops_a_start() {
+    let cluster = Cluster::new();
+    let machine = &cluster.machine;
+    for (file, contents) in [("keyring", "damaged"), ("services.json", "{"), ("log", "bruit 99\n")] {
+        let directory = machine.path(&format!("with-{file}"));
+        fs::create_dir(&directory).unwrap();
+        let settings = ["--bind", "127.0.0.1:0", "--key-file", &cluster.key_file, "--data-dir", &directory];
+        assert_exit(&machine.bruit(&[&["config", "validate"], &settings[..]].concat()), 0);
+        fs::write(format!("{directory}/{file}"), contents).unwrap();
+        assert_stderr(&machine.bruit(&[&["config", "validate"], &settings[..]].concat()), 78, &[file]);
+        assert_eq!(fs::read_dir(&directory).unwrap().count(), 1, "validation must not write");
+        assert_stderr(&machine.bruit(&[&["agent"], &settings[..]].concat()), 78, &[file]);
+    }
+}
+
+#[test]
+fn reload_warns_that_it_cannot_see_changes_to_a_systemd_credential() {
+    let cluster = Cluster::new();
+    let machine = &cluster.machine;
+    let mut command = machine.command(&["agent", "--node", "a", "--bind", "127.0.0.1:0", "--key-file", &cluster.key_file]);
+    let _a = Agent::spawn(command.env("CREDENTIALS_DIRECTORY", &machine.0));
+    assert_stderr(&machine.run("reload"), 0, &["key_file is a copy that systemd made"]);
+}

@@ -12,6 +12,7 @@ use crate::runtime::watch;
 use bruit_proto::{Batch, PersistError, Receipt, Restored, SortedRows};
 use bruit_store::{Damage, Medium, Options, Table};
 pub(crate) use data_directory::{DataDirectory, StartWriters, WriterSettings, Writers};
+pub use directory::check_format;
 use directory::unsupported_version;
 pub(crate) use directory::{Directory, LOCK_FILE, is_displaced, sync as sync_directory, verify_identity};
 use files::Files;

@@ -4,8 +4,7 @@ use super::fault::{Invalid, invalid};
 use bruit::address::InvalidAddress;
 use std::net::{IpAddr, SocketAddr};
 
-pub(crate) use bruit::address::DEFAULT_PORT as PORT;
-pub(super) use bruit::address::HostPort;
+pub(crate) use bruit::address::{DEFAULT_PORT as PORT, HostPort, parse, seed};
 
 impl From<InvalidAddress> for Invalid {
     fn from(invalid: InvalidAddress) -> Invalid {
@@ -13,20 +12,10 @@ impl From<InvalidAddress> for Invalid {
     }
 }
 
-/// Parses `host` or `host:port`.
-pub(super) fn parse(text: &str) -> Result<HostPort, Invalid> {
-    Ok(bruit::address::parse(text)?)
-}
-
 /// Parses a host as an IP address. Returns `None` for a host name.
 pub(super) fn ip(host: &str) -> Option<IpAddr> {
     let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
     bare.split('%').next()?.parse().ok()
-}
-
-/// Parses a seed, and adds the default port.
-pub(crate) fn seed(text: &str) -> Result<String, Invalid> {
-    Ok(bruit::address::seed(text)?)
 }
 
 /// Parses an advertised address. A missing port becomes 0, which stands for the bound port.

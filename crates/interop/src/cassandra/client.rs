@@ -6,6 +6,7 @@ use super::{DEFAULT_PARTITIONER, Exchange, NodeSession, TlsFiles};
 use crate::Source;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
@@ -15,6 +16,8 @@ use tokio::sync::mpsc;
 
 /// The longest cluster or partitioner name. It fits a string on the wire even if its encoding doubles its size.
 const MAX_NAME: usize = 32_767;
+/// The default ports for replies. They are below the usual range of ephemeral ports.
+const REPLY_PORTS: RangeInclusive<u16> = 17946..=17961;
 
 /// The settings of a [`Client`].
 #[derive(Clone, Debug)]
@@ -24,8 +27,11 @@ pub struct Config {
     /// The class name of the partitioner, with or without its package. The default is [`DEFAULT_PARTITIONER`].
     pub partitioner: Option<String>,
     /// The address to which nodes reply. The default, and an unspecified IP address, select the local address that routes to
-    /// the first node. Port 0 selects a free port. For an address behind NAT, the port is opened on all interfaces.
+    /// the first node. For an address behind NAT, the port is opened on all interfaces.
     pub advertise: Option<SocketAddr>,
+    /// The ports of which the first free one is used, if `advertise` has none. A node keeps some state for each address that it
+    /// has seen, until it restarts, so the default is a small fixed range.
+    pub ports: RangeInclusive<u16>,
     /// The files for TLS, which is then required in both directions.
     pub tls: Option<TlsFiles>,
     /// Receives every exchange for which it has capacity.
@@ -35,7 +41,7 @@ pub struct Config {
 impl Config {
     /// Returns the default settings for the cluster with this name.
     pub fn new(cluster: impl Into<String>) -> Config {
-        Config { cluster: cluster.into(), partitioner: None, advertise: None, tls: None, exchanges: None }
+        Config { cluster: cluster.into(), partitioner: None, advertise: None, ports: REPLY_PORTS, tls: None, exchanges: None }
     }
 }
 
@@ -102,8 +108,8 @@ impl Client {
         if advertised == first_node {
             return Err(BindError::NodeAddress(advertised));
         }
-        let (socket, port) = listen(advertised).await.map_err(|error| BindError::Listen(advertised, error))?;
-        advertised.set_port(port);
+        let ports = if advertised.port() == 0 { config.ports } else { advertised.port()..=advertised.port() };
+        let (socket, advertised) = listen_on_first_free(advertised, ports).await?;
         Ok(Client(Arc::new(Shared {
             cluster: config.cluster,
             partitioner,
@@ -142,6 +148,25 @@ async fn route_to(node: SocketAddr) -> io::Result<IpAddr> {
     let socket = UdpSocket::bind(unspecified(node, 0)).await?;
     socket.connect(node).await?;
     Ok(socket.local_addr()?.ip().to_canonical())
+}
+
+/// Returns a listener on one of `ports`, and `advertised` with that port.
+async fn listen_on_first_free(
+    mut advertised: SocketAddr,
+    ports: RangeInclusive<u16>,
+) -> Result<(TcpListener, SocketAddr), BindError> {
+    for port in ports {
+        advertised.set_port(port);
+        match listen(advertised).await {
+            Ok((socket, port)) => {
+                advertised.set_port(port);
+                return Ok((socket, advertised));
+            }
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse => {}
+            Err(error) => return Err(BindError::Listen(advertised, error)),
+        }
+    }
+    Err(BindError::Listen(advertised, io::ErrorKind::AddrInUse.into()))
 }
 
 /// Returns a listener for the advertised address, and its port.

@@ -1,7 +1,7 @@
 //! The listener for the connections on which nodes reply. It passes each to the session that asked that node.
 
 use super::link::{HANDSHAKE_TIMEOUT, HandshakeError, Inbound};
-use super::tls::{self, Tls};
+use super::tls::Tls;
 use std::collections::{BTreeMap, VecDeque};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -122,7 +122,7 @@ async fn admit(tcp: TcpStream, source: IpAddr, tls: Option<Tls>, state: SharedSt
             None => Refusal::NotAsked(inbound.from),
         },
         Err(HandshakeError::TlsRequired) => Refusal::TlsRequired,
-        Err(HandshakeError::Io(error)) => match tls::cause(&error) {
+        Err(HandshakeError::Io(error)) => match bruit_tls::cause(&error) {
             Some(cause) => Refusal::Tls(cause.clone()),
             None => return,
         },

@@ -4,7 +4,6 @@ use super::client::Shared;
 use super::codec::{MAX_VERSION, MIN_VERSION};
 use super::link::HandshakeError;
 use super::listener::Refusal;
-use super::tls;
 use crate::PollError;
 use std::io::ErrorKind;
 use std::sync::atomic::Ordering;
@@ -27,7 +26,7 @@ pub(super) fn handshake_failed(shared: &Shared, error: HandshakeError) -> PollEr
         }
         HandshakeError::Io(error) => error,
     };
-    if let Some(cause) = tls::cause(&error) {
+    if let Some(cause) = bruit_tls::cause(&error) {
         return tls_failed(cause);
     }
     // Once the settings have worked, a node that closes the connection is more likely to be stopping.
@@ -42,15 +41,16 @@ pub(super) fn handshake_failed(shared: &Shared, error: HandshakeError) -> PollEr
 }
 
 fn tls_failed(error: &rustls::Error) -> PollError {
+    if let Some(refusal) = bruit_tls::Refusal::of(error) {
+        let remedy = if *refusal == bruit_tls::Refusal::UnknownIssuer { "; --tls-ca must hold its issuer" } else { "" };
+        return PollError::Denied(format!("its certificate is not accepted: {refusal}{remedy}"));
+    }
     PollError::Denied(match error {
         rustls::Error::AlertReceived(alert) => format!(
             "it ended the TLS handshake ({alert:?}): {UNTRUSTED}, or it has no cipher in common with us; add the issuer of \
              --tls-cert to its truststore"
         ),
-        rustls::Error::InvalidCertificate(_) => {
-            format!("its certificate is not accepted ({error}); it must be X.509 version 3, and --tls-ca must hold its issuer")
-        }
-        _ => format!("the TLS handshake failed: {error}"),
+        _ => format!("the TLS handshake failed: {}", bruit_tls::describe(error)),
     })
 }
 

@@ -56,19 +56,19 @@ pub struct ClientSession {
 impl Session for ClientSession {
     async fn poll(&mut self) -> Result<View, PollError> {
         let key_index = self.codec.key_index();
-        let reply = self.exchange().await?;
+        let mut reply = self.exchange().await?;
         let push_pull = match self.codec.open(&reply) {
             // The node lacks our key, but encrypted its error with another key of our keyring. If that fails too, no key can
             // work, since the node encrypts all replies with its primary key.
             Err(DecodeError::Rejected(_)) if self.codec.key_index() != key_index => {
-                let reply = self.exchange().await?;
+                reply = self.exchange().await?;
                 self.codec.open(&reply)?
             }
             result => result?,
         };
         let view = self.views.decode(&push_pull)?;
         self.has_answered = true;
-        Ok(view)
+        Ok(View { is_unauthenticated: self.codec.is_unauthenticated(&reply), ..view })
     }
 }
 

@@ -26,7 +26,7 @@ pub enum DecodeError {
     /// The reply is encrypted, and the client has no key.
     #[error("the node uses encryption; pass the cluster's key with --key-file")]
     KeyMissing,
-    /// The reply is not encrypted, and the client has a key.
+    /// The node has no key, and the client has one.
     #[error("the node does not use encryption; omit --key-file")]
     KeyUnexpected,
     /// None of the client's keys decrypts the reply.

@@ -18,6 +18,8 @@ const LABEL: u8 = 244;
 const REQUEST: &[u8] = b"\x06\x83\xa4Join\xc2\xa5Nodes\x00\xacUserStateLen\x00";
 /// The type and length of an encrypted frame.
 const ENCRYPTED_HEADER: usize = 5;
+/// Part of the error with which a node without a key answers an encrypted request.
+const NO_ENCRYPTION: &str = "encryption is not configured";
 /// The most bytes of a node's error message that are shown.
 const MAX_ERROR_TEXT: usize = 200;
 
@@ -91,7 +93,6 @@ impl Codec {
         Codec::check_prefix(reply)?;
         let mut frame = match reply.first().ok_or(DecodeError::Truncated)? {
             &ENCRYPTED => self.decrypt(reply)?,
-            _ if self.keys.is_some() => return Err(DecodeError::KeyUnexpected),
             _ => reply.to_vec(),
         };
         if let [COMPRESSED, body @ ..] = &frame[..] {
@@ -102,9 +103,17 @@ impl Codec {
                 frame.remove(0);
                 Ok(frame)
             }
-            [ERROR, body @ ..] => Err(DecodeError::Rejected(error_text(body)?)),
+            [ERROR, body @ ..] => match error_text(body)? {
+                text if self.keys.is_some() && text.contains(NO_ENCRYPTION) => Err(DecodeError::KeyUnexpected),
+                text => Err(DecodeError::Rejected(text)),
+            },
             _ => Err(DecodeError::Expected("a push/pull")),
         }
+    }
+
+    /// Returns whether a reply to an encrypted request is plaintext, as from a Consul agent with `encrypt_verify_outgoing = false`.
+    pub fn is_unauthenticated(&self, reply: &[u8]) -> bool {
+        self.keys.is_some() && reply.first() != Some(&ENCRYPTED)
     }
 
     fn decrypt(&mut self, frame: &[u8]) -> Result<Vec<u8>, DecodeError> {

@@ -39,7 +39,7 @@ impl ViewDecoder {
         }
         DecodeError::check_limit(members.len() as u64, MAX_MEMBERS, "members")?;
         self.previous.clone_from(&members);
-        Ok(View { members, events: serf.events.iter().map(RawEvent::to_user_event).collect() })
+        Ok(View { members, events: serf.events.iter().map(RawEvent::to_user_event).collect(), ..View::default() })
     }
 
     fn unlisted_member(&self, name: &str, status: Status) -> Member {

@@ -20,7 +20,7 @@ fn endpoint(node: u8, status: Status, heartbeat: i32, schema: &str) -> (String, 
 }
 
 fn view(members: impl IntoIterator<Item = (String, Member)>) -> Result<View, PollError> {
-    Ok(View { members: members.into_iter().collect(), events: Vec::new() })
+    Ok(View { members: members.into_iter().collect(), ..View::default() })
 }
 
 fn healthy(size: u8) -> Result<View, PollError> {
@@ -79,6 +79,34 @@ fn members_of_the_first_view_fill_the_other_slots() {
     assert_eq!(run.asked(), [1, 2, 3]);
     let report = run.run(1, |_| healthy(9));
     assert!(report.settled && report.disagreements.is_empty() && report.members.len() == 9);
+}
+
+/// The seed 200 is another address of node 1, as `localhost` would be.
+#[test]
+fn node_is_counted_once_by_whatever_address_it_was_named() {
+    for (size, asked) in [(1, &[1][..]), (3, &[1, 2, 3]), (9, &[1, 2, 3, 200])] {
+        let mut run = Run { limit: 4, ..Run::new(3) };
+        run.tracker = Tracker::new(vec![address(200)], 3);
+        run.tracker.update(Duration::ZERO);
+        assert_eq!(run.run(1, |_| healthy(size)).answering(), 1);
+        for _ in 0..3 {
+            let report = run.run(1, |_| healthy(size));
+            assert!(report.settled && report.answering() == usize::from(size.min(3)), "{report:?}");
+            assert_eq!(run.asked(), asked);
+        }
+        // Only the alias leads to the cluster now.
+        let report = run.run(5, |node| if node == 200 { healthy(size) } else { refused() });
+        assert_eq!(report.answering(), 1);
+    }
+}
+
+#[test]
+fn nodes_behind_nat_are_counted_by_their_public_addresses() {
+    let mut run = Run::new(3);
+    run.tracker = Tracker::new([201, 202, 203].map(address).into(), 3);
+    run.tracker.update(Duration::ZERO);
+    let report = run.run(2, |node| if node > 200 { healthy(5) } else { refused() });
+    assert!(report.settled && report.answering() == 3, "{report:?}");
 }
 
 #[test]

@@ -12,7 +12,7 @@ fn intermediate(name: &str, year: i32, parent: &Issuer<'_, KeyPair>) -> (String,
 }
 
 #[test]
-fn expired_issuer_is_an_error_and_a_later_certificate_a_warning() {
+fn expired_intermediates_cause_warnings() {
     let mut site = Site::new(&[]);
     let (cross_signed, root) = intermediate("root", 2002, &site.ca);
     let (expired, _) = intermediate("issuer", 2001, &root);
@@ -24,7 +24,7 @@ fn expired_issuer_is_an_error_and_a_later_certificate_a_warning() {
         site.write("cert.pem", leaf.clone() + &rest.concat());
         site.run("config validate -c bruit.toml", code)
     };
-    assert_contains(&validate(&[&expired], 78), "certificate \"CN=issuer\" expired at 2001-01-01");
+    assert_contains(&validate(&[&expired], 0), "certificate \"CN=issuer\" expired at 2001-01-01");
     assert_contains(&validate(&[&current, &cross_signed], 0), "warning: the intermediate certificate \"CN=root\" expired");
     assert_eq!(validate(&[&expired, &current], 0), "the settings are valid\n");
 }

@@ -155,10 +155,59 @@ fn reload_rereads_the_certificate_and_keeps_the_old_one_if_it_is_bad() {
     site.write("cert.pem", "");
     assert_refused("no `BEGIN CERTIFICATE`");
     site.issue(2001);
-    assert_refused("expired at 2001-01-01");
+    assert_contains(&site.run("reload", 0), "expired at 2001-01-01T00:00:00Z, so the agent still serves the previous one");
     site.edit("tls_cert = 'cert.pem'\n", "");
     assert_refused("tls_key is set, but tls_cert is not");
     site.edit("tls_key = 'key.pem'\n", "");
     assert_contains(&site.run("reload", 78), "the running agent serves TLS");
     assert_serves("2101", "4133980800");
+}
+
+#[test]
+fn expired_certificate_stops_neither_a_start_nor_a_revocation() {
+    if lacks_curl() {
+        return;
+    }
+    let site = Site::new(&[("kept", "read"), ("revoked", "read")]);
+    site.issue(2001);
+    assert_contains(&site.run("config validate -c bruit.toml", 0), "warning: the certificate expired at 2001-01-01");
+    let _agent = site.start();
+    assert_contains(&site.run("health", 1), "the certificate expired at 2001-01-01");
+    let status = |token: &str| {
+        let mut curl = std::process::Command::new("curl");
+        curl.args(["-ksI", "--noproxy", "*", "--oauth2-bearer", &site.secret(token), &format!("{}/v1/info", site.url())]);
+        finish(&mut curl, 0)
+    };
+    assert_contains(&status("revoked"), " 200 ");
+
+    site.write("bruit.toml", site.read("bruit.toml").split("[tokens.\"revoked\"]").next().unwrap());
+    assert_contains(&site.run("reload", 0), "warning: the certificate expired");
+    assert_contains(&status("revoked"), " 401 ");
+    assert_contains(&status("kept"), " 200 ");
+
+    site.issue(2100);
+    site.run("reload", 0);
+    assert_eq!(site.machine.health(&[])["checks"]["certificate"], true);
+}
+
+#[test]
+fn refusals_have_the_challenges_of_rfc_6750() {
+    let site = Site::new(&[]);
+    let address = format!("127.0.0.1:{}", site.port);
+    site.write("bruit.toml", format!("http = '{address}'\n{}", site.generate("app", "write:kv:app/")));
+    let _agent = site.start();
+    let token = format!("Authorization: Bearer {}\r\n", site.secret("app"));
+    for (request, authorization, parameters) in [
+        ("GET /v1/info", "", ""),
+        ("GET /v1/info", "Authorization: Basic YTpi\r\n", ""),
+        ("GET /v1/info", "Authorization: Bearer wrong\r\n", ", error=\"invalid_token\""),
+        ("GET /v1/info", &token, ", error=\"insufficient_scope\", scope=\"read\""),
+        ("DELETE /v1/kv/other", &token, ", error=\"insufficient_scope\", scope=\"write:kv:other\""),
+        ("DELETE /v1/kv/a%22%20b", &token, ", error=\"insufficient_scope\""),
+    ] {
+        let mut connection = TcpStream::connect(&address).unwrap();
+        write!(connection, "{request} HTTP/1.1\r\nHost: {address}\r\n{authorization}\r\n").unwrap();
+        let head = read_until(&mut connection, "\r\n\r\n");
+        assert_contains(&head, &format!("www-authenticate: Bearer realm=\"bruit\"{parameters}\r\n"));
+    }
 }

@@ -76,7 +76,7 @@ pub(super) fn metadata() -> Value {
 struct Workspace {
     crates: BTreeSet<String>,
     edges: BTreeSet<Edge>,
-    /// Dependencies on crates outside the workspace, except optional ones on serde.
+    /// Dependencies on crates outside the workspace.
     external: BTreeSet<(String, String)>,
 }
 
@@ -94,7 +94,6 @@ fn workspace() -> Workspace {
             let (from, name, optional) = (short(package), text(&dependency["name"]), dependency["optional"] == true);
             match by_name.get(&name) {
                 Some(to) => drop(edges.insert(Edge { from, to: to.clone(), optional })),
-                None if optional && name == "serde" => {}
                 None => drop(external.insert((from, name))),
             }
         }
@@ -119,8 +118,12 @@ fn workspace_dependencies_match_the_table() {
 fn external_dependencies_of_sans_io_crates_match_the_table() {
     let document = architecture();
     let rows = table(&document, &EXTERNAL_HEADER);
-    let listed: BTreeSet<(String, String)> =
-        rows.iter().flat_map(|r| r[1].split(", ").map(|name| (r[0].to_owned(), name.to_owned()))).collect();
+    let mut listed = BTreeSet::new();
+    for row in &rows {
+        for user in row[0].split(' ') {
+            listed.extend(row[1].split(", ").map(|name| (user.to_owned(), name.to_owned())));
+        }
+    }
     let mut used = workspace().external;
     used.retain(|(from, _)| !super::tidy::IO_CRATES.contains(&from.as_str()));
     let differ = used.symmetric_difference(&listed).map(|(from, to)| format!("{from}: {to}"));

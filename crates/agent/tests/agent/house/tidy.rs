@@ -6,8 +6,8 @@ use super::repository::{TextFile, assert_none, files_with};
 const MAX_LINES: usize = 600;
 
 /// The crates that may perform I/O. All others receive the time and an RNG from their caller and return their effects.
-pub(crate) const IO_CRATES: [&str; 10] =
-    ["bruit", "api", "http", "observer", "daemon", "interop", "terminal", "workbench", "agent", "blackbox"];
+pub(crate) const IO_CRATES: [&str; 11] =
+    ["bruit", "api", "tls", "http", "observer", "daemon", "interop", "terminal", "workbench", "agent", "blackbox"];
 
 /// This file, which is exempt from [`find_anywhere`] because it contains the forbidden strings.
 const THIS_FILE: &str = "crates/agent/tests/agent/house/tidy.rs";

@@ -77,7 +77,7 @@ fn an_https_check_verifies_the_certificate_unless_told_not_to() {
     let [(trusted, certificate), (untrusted, _)] = [(); 2].map(|()| {
         let key = rcgen::generate_simple_self_signed(["localhost".into()]).unwrap();
         let private = PrivateKeyDer::Pkcs8(key.signing_key.serialize_der().into());
-        let builder = ServerConfig::builder_with_provider(bruit_http::crypto_provider()).with_safe_default_protocol_versions();
+        let builder = ServerConfig::builder_with_provider(bruit_tls::crypto_provider()).with_safe_default_protocol_versions();
         let config = builder.unwrap().with_no_client_auth().with_single_cert(vec![key.cert.der().clone()], private);
         let config = Arc::new(config.unwrap());
         let server =

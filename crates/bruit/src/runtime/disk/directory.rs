@@ -112,7 +112,7 @@ fn is_same_file(_: &fs::Metadata, _: &fs::Metadata) -> bool {
 }
 
 /// Checks the header of each file in the directory for a format that this version does not support.
-fn check_format(dir: &Path) -> io::Result<()> {
+pub fn check_format(dir: &Path) -> io::Result<()> {
     for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
         let name = entry.file_name().to_string_lossy().into_owned();
         if !entry.file_type().is_ok_and(|kind| kind.is_file()) {

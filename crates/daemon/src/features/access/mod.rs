@@ -1,17 +1,21 @@
 //! TLS and bearer tokens on `--http`.
 
 mod certificate;
+mod expiry;
 mod settings;
 pub(crate) mod tokens;
 
 use super::Feature;
 use crate::agent::Agent;
 use crate::api::Http;
+use crate::health::Health;
 use crate::metrics::Exposition;
 use crate::settings::Settings;
+use bruit_api::health::HealthCheck;
 use bruit_http::Certificate;
 use settings::AccessSettings;
 use std::future::ready;
+use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
 pub(super) const FEATURE: Feature = Feature {
@@ -23,8 +27,13 @@ pub(super) const FEATURE: Feature = Feature {
         apply(&launch.http, &launch.settings);
         Box::pin(ready(Ok(())))
     },
+    spawn: |agent| _ = tokio::spawn(expiry::log_findings(Arc::clone(agent))),
     reload: |agent, new, _| {
         apply(&agent.http, new);
+        Box::pin(ready(Ok(())))
+    },
+    health: |health, agent, _| {
+        check(health, agent);
         Box::pin(ready(Ok(())))
     },
     metrics: |page, agent| {
@@ -44,6 +53,13 @@ fn apply(http: &Http, settings: &Settings) {
     let access = settings.get::<AccessSettings>();
     http.certificate.send_replace(access.certificate.clone());
     http.access.set_tokens(requires_token(settings).then(|| access.tokens.values().cloned().collect()));
+}
+
+fn check(health: &mut Health, agent: &Agent) {
+    if let Some(certificate) = agent.http.certificate.borrow().as_ref().filter(|_| agent.http.address.is_some()) {
+        let problem = expiry::refusal(certificate).map(|finding| format!("{}; {}", finding.message, finding.remedy));
+        health.report(HealthCheck::Certificate, problem);
+    }
 }
 
 fn metrics(page: &mut Exposition, agent: &Agent) {

@@ -1,12 +1,13 @@
 //! The settings of TLS and tokens, and the combinations of them that are invalid or unsafe.
 
-use super::{certificate, requires_token, tokens};
+use super::{certificate, expiry, requires_token, tokens};
 use crate::settings::Shape::{Tables, Text, Word};
 use crate::settings::value::choice;
 use crate::settings::{Fault, Location, Setting, Settings, Values, fault, is_loopback, read};
 use bruit_http::{Certificate, Token};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::time::SystemTime;
 
 #[rustfmt::skip]
 pub(super) const SETTINGS: &[Setting] = &[
@@ -40,6 +41,8 @@ pub(crate) struct AccessSettings {
     pub(super) tls_key: Option<PathBuf>,
     /// The contents of those two files, as last read.
     pub(crate) certificate: Option<Certificate>,
+    /// Why a reload has kept the previous certificate instead.
+    pub(super) kept_because: Option<String>,
     pub(super) http_auth: Option<bool>,
     /// The tokens by name.
     pub(crate) tokens: BTreeMap<String, Token>,
@@ -52,9 +55,15 @@ pub(super) fn complete(settings: &mut Settings, values: &Values, running: Option
     let access = settings.edit::<AccessSettings>();
     access.was_required = running.is_some_and(requires_token);
     access.certificate = certificate::read(access, values)?;
-    if access.certificate.is_none() && running.is_some_and(|running| running.get::<AccessSettings>().certificate.is_some()) {
+    let Some(served) = running.and_then(|running| running.get::<AccessSettings>().certificate.clone()) else { return Ok(()) };
+    let Some(new) = &access.certificate else {
         let message = "the running agent serves TLS, but the new settings have no certificate";
         return Err(fault(values, "tls_cert", message, "set tls_cert and tls_key again, or restart it to serve plaintext"));
+    };
+    // The other settings still apply, since they may revoke a token.
+    if let (Some(refusal), None) = (expiry::refusal(new), expiry::refusal(&served)) {
+        access.kept_because = Some(refusal.message);
+        access.certificate = Some(served);
     }
     Ok(())
 }
@@ -77,7 +86,12 @@ pub(super) fn warnings(settings: &Settings, values: &Values) -> Vec<Fault> {
             help: Some("set `http_auth = \"require\"` to keep it closed, or `http_auth = \"off\"` to open it".into()),
         });
     }
-    warnings.extend(access.certificate.iter().flat_map(|certificate| certificate::warnings(certificate, values)));
+    if let Some(why) = &access.kept_because {
+        let message = format!("{why}, so the agent still serves the previous one");
+        warnings.push(fault(values, "tls_cert", message, "install a current one and reload, or check this machine's clock"));
+    }
+    let findings = access.certificate.iter().flat_map(|certificate| expiry::findings(certificate, SystemTime::now()));
+    warnings.extend(findings.map(|finding| fault(values, "tls_cert", finding.message, finding.remedy)));
     warnings
 }
 

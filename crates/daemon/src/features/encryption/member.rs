@@ -28,6 +28,8 @@ pub(crate) struct AgentKeys {
     store: Option<Store>,
     /// Why the keys in use are not in the data directory, if there is one. It can be read while a write holds `state`.
     write_error: watch::Sender<Option<String>>,
+    /// The last published status. It, too, can be read while a write holds `state`.
+    pub(super) published: watch::Sender<Option<Status>>,
     /// Locked from reading the keys until a change is saved and in effect.
     state: Mutex<State>,
 }
@@ -54,6 +56,7 @@ impl AgentKeys {
             pending: Pending::default(),
             store,
             write_error: watch::Sender::new(None),
+            published: watch::Sender::new(None),
             state: Mutex::new(state),
         });
         keys.on_configured(&mut *keys.state.lock().await).await?;
@@ -185,7 +188,10 @@ impl AgentKeys {
 
     /// Publishes the status in endpoint state, if it has changed.
     async fn publish(&self, state: &State) -> Result<(), Stopped> {
-        let (me, value) = (self.node.handle().record().id(), self.status(state).map(|status| status.to_string()));
+        let me = self.node.handle().record().id();
+        let status = self.status(state);
+        let value = status.as_ref().map(Status::to_string);
+        self.published.send_replace(status);
         let written = self.node.handle().command(move |full, cx| {
             let published = full.state()?.get(me, STATE_KEY).map(|published| published.value.to_string());
             if published == value {

@@ -11,9 +11,11 @@ mod survey;
 use super::Feature;
 use crate::agent::Agent;
 use crate::api::Rule::{FullMembership, WaitsForCluster};
+use crate::metrics::Exposition;
 use crate::settings::Settings;
 use crate::type_map::TypeMap;
 use bruit::{Builder, CallError};
+use std::future::ready;
 use std::sync::Arc;
 use store::Restored;
 
@@ -32,6 +34,10 @@ pub(super) const FEATURE: Feature = Feature {
     start: |launch, node| Box::pin(AgentKeys::start(launch, node)),
     spawn: |agent| _ = tokio::spawn(agent.state::<AgentKeys>().retry_failed_writes()),
     reload: |agent, new, changed| Box::pin(reload(agent, new, changed)),
+    metrics: |page, agent| {
+        write_metrics(page, agent);
+        Box::pin(ready(Ok(())))
+    },
     ..Feature::EMPTY
 };
 
@@ -51,4 +57,13 @@ async fn reload(agent: &Agent, new: &Settings, changed: &[&str]) -> Result<(), C
         agent.state::<AgentKeys>().reconfigure(new).await?;
     }
     Ok(())
+}
+
+fn write_metrics(page: &mut Exposition, agent: &Agent) {
+    let status = agent.state::<AgentKeys>().published.borrow().clone();
+    let sample = |is_set: bool| (String::new(), u8::from(is_set));
+    let help = "1 if the key file, as last read, would not let an agent without its data directory join.";
+    page.family("key_file_outdated", "gauge", help, status.as_ref().map(|status| sample(status.is_file_outdated)));
+    let help = "1 if a key rotation has begun at this agent, and has not retired the old keys.";
+    page.family("key_rotation_unfinished", "gauge", help, status.map(|status| sample(status.proposal.is_some())));
 }

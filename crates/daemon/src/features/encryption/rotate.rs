@@ -24,7 +24,10 @@ pub(super) async fn step(agent: &Agent, mut coordinator: Coordinator, is_forced:
         Some(step) => execute(agent, step, &mut survey, is_forced).await?,
         None => Phase::Blocked,
     };
+    let outdated = survey.members.iter().zip(&survey.statuses).filter(|(_, status)| status.is_file_outdated);
+    let outdated_key_files = outdated.map(|(member, _)| member.record.name().into()).collect();
     Ok(RotationStep {
+        outdated_key_files,
         phase: if is_forced || survey.obstacles.is_empty() { phase } else { Phase::Blocked },
         epoch: coordinator.epoch,
         key: coordinator.key.map(|key| key.to_string()),

@@ -39,6 +39,7 @@ async fn members(State(agent): State<Arc<Agent>>) -> JsonResult<Vec<MemberKeys>>
         keys: status.iter().flat_map(|status| &status.keys).map(KeyId::to_string).collect(),
         rotating_to: status.as_ref().and_then(|status| status.proposal).map(|proposal| proposal.key.to_string()),
         stored: status.as_ref().is_some_and(|status| !status.is_volatile),
+        key_file_outdated: status.as_ref().is_some_and(|status| status.is_file_outdated),
         permissive: status.is_some_and(|status| status.is_permissive),
     };
     let mut members: Vec<MemberKeys> = survey::published(&agent.node).await?.into_iter().map(describe).collect();
@@ -76,6 +77,7 @@ async fn export(
     Extension(caller): Extension<Caller>,
     body: Body,
 ) -> Result<impl IntoResponse, Problem> {
+    caller.require_secrets()?;
     let id = key_id(&body_json::<KeyExport>(&body)?.key)?;
     let Some(key) = agent.state::<AgentKeys>().export(id).await else {
         let detail = format!("this agent has no key {id} from a rotation; keys from a key file are never exported");

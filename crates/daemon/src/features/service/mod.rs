@@ -44,6 +44,7 @@ pub(super) const FEATURE: Feature = Feature {
     paths: &[("/v1/services", RULES), ("/v1/instances", RULES), ("/v1/sd", RULES)],
     settings: settings::SETTINGS,
     errors: settings::errors,
+    check_data: |settings| restore::read(settings).map(drop).map_err(|error| error.to_string()),
     prepare: |launch| Box::pin(prepare(launch)),
     configure,
     start: |launch, node| Box::pin(Registry::start(launch, node)),

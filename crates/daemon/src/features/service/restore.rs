@@ -47,19 +47,7 @@ impl Restored {
     pub(crate) async fn start(settings: &Settings, listeners: Arc<[SocketAddr]>) -> Result<Restored> {
         let mut table = Table::new(listeners);
         let configured = &settings.get::<ServiceSettings>().configured;
-        let (saved, registered) = match settings.data_dir.as_ref().map(|dir| dir.join(FILE)) {
-            Some(path) if settings.membership == Membership::Partial => {
-                if path.exists() {
-                    warn!(target: LOG, file = %path.display(), "services require full membership, so the saved ones are ignored");
-                }
-                return Ok(Restored { table, saved: None });
-            }
-            Some(path) => {
-                let read = data_file::read(&path).and_then(|saved| Ok((registered(&saved, configured)?, saved)));
-                read.map(|(registered, saved)| (saved, registered)).map_err(|cause| restore_error(&path, &cause))?
-            }
-            None => Default::default(),
-        };
+        let Some((saved, registered)) = read(settings)? else { return Ok(Restored { table, saved: None }) };
         configured.values().for_each(|definition| table.restore(Arc::clone(definition), Source::Settings, &saved));
         registered.into_iter().for_each(|definition| table.restore(Arc::new(definition), Source::Api, &saved));
         let probed = table.instances.values().filter(|instance| instance.awaits_first_probe());
@@ -71,6 +59,21 @@ impl Restored {
     pub(crate) fn services(&self) -> Vec<Service> {
         self.table.instances.values().map(|instance| instance.service()).collect()
     }
+}
+
+/// Returns the contents of the file and its registrations, or `None` if the agent must not use it. This blocks.
+pub(super) fn read(settings: &Settings) -> Result<Option<(Saved, Vec<Definition>)>> {
+    let Some(path) = settings.data_dir.as_ref().map(|dir| dir.join(FILE)) else { return Ok(Some(Default::default())) };
+    if settings.membership == Membership::Partial {
+        if path.exists() {
+            warn!(target: LOG, file = %path.display(), "services require full membership, so the saved ones are ignored");
+        }
+        return Ok(None);
+    }
+    let saved = data_file::read(&path).map_err(|cause| restore_error(&path, &cause))?;
+    let configured = &settings.get::<ServiceSettings>().configured;
+    let registered = registered(&saved, configured).map_err(|cause| restore_error(&path, &cause))?;
+    Ok(Some((saved, registered)))
 }
 
 /// Returns the saved registrations that the settings do not supersede.

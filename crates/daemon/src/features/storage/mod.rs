@@ -6,13 +6,15 @@ use crate::LOG;
 use crate::agent::Agent;
 use crate::health::Health;
 use crate::metrics::Exposition;
-use bruit::Stopped;
+use crate::settings::Settings;
+use bruit::{StartError, Stopped};
 use bruit_api::health::HealthCheck;
 use bruit_http::Problem;
 use std::sync::Arc;
 use tracing::{info, warn};
 
 pub(super) const FEATURE: Feature = Feature {
+    check_data,
     configure: |node, settings, _| match &settings.data_dir {
         Some(dir) => node.data_dir(dir),
         None => node,
@@ -22,6 +24,11 @@ pub(super) const FEATURE: Feature = Feature {
     metrics: |page, agent| Box::pin(metrics(page, agent)),
     ..Feature::EMPTY
 };
+
+fn check_data(settings: &Settings) -> Result<(), String> {
+    let Some(path) = &settings.data_dir else { return Ok(()) };
+    bruit::check_data_format(path).map_err(|why| StartError::DataLater { path: path.clone(), why: why.to_string() }.to_string())
+}
 
 fn spawn(agent: &Arc<Agent>) {
     tokio::spawn(log_disk_failures(Arc::clone(agent)));

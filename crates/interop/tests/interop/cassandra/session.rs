@@ -12,7 +12,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 fn config() -> Config {
-    Config::new("test")
+    Config { ports: 0..=0, ..Config::new("test") }
 }
 
 #[tokio::test]
@@ -180,4 +180,16 @@ async fn the_advertised_address_is_completed_and_checked() {
     let (_other, taken) = listen().await;
     assert!(bind(taken).await.err().unwrap().to_string().contains("--advertise"));
     assert!(Client::bind(Config::new("x".repeat(70_000)), node).await.is_err());
+}
+
+#[tokio::test]
+async fn successive_clients_announce_one_address_and_concurrent_ones_the_next() {
+    let bind = async || Client::bind(Config::new("test"), ([127, 0, 0, 1], 7000).into()).await.unwrap();
+    let first = bind().await;
+    let address = first.advertised();
+    assert!((address.port() + 1..address.port() + 16).contains(&bind().await.advertised().port()));
+    drop(first);
+    // The listener closes when its task has been cancelled.
+    tokio::task::yield_now().await;
+    assert_eq!(bind().await.advertised(), address);
 }

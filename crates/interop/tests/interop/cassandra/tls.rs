@@ -11,6 +11,7 @@ use tempfile::TempDir;
 fn files() -> (TempDir, TlsFiles) {
     let mut authority = CertificateParams::default();
     authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    authority.distinguished_name.push(rcgen::DnType::CommonName, "authority");
     let authority = CertifiedIssuer::self_signed(authority, KeyPair::generate().unwrap()).unwrap();
     let (mut leaf, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
     leaf.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth);
@@ -27,7 +28,7 @@ fn files() -> (TempDir, TlsFiles) {
 async fn connect(ours: Option<&TlsFiles>, inbound: &TlsFiles, outbound: Option<&TlsFiles>) -> NodeSession {
     let node =
         start(Node { inbound_tls: Some(inbound.clone()), outbound_tls: outbound.cloned(), ..Node::default() }, healthy).await;
-    session(Config { tls: ours.cloned(), ..Config::new("test") }, node).await
+    session(Config { tls: ours.cloned(), ports: 0..=0, ..Config::new("test") }, node).await
 }
 
 #[tokio::test]
@@ -67,7 +68,7 @@ async fn files_may_be_utf_16() {
         let text = std::fs::read_to_string(path).unwrap();
         std::fs::write(path, text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>()).unwrap();
     }
-    Client::bind(Config { tls: Some(files), ..Config::new("test") }, endpoint(1)).await.unwrap();
+    Client::bind(Config { tls: Some(files), ports: 0..=0, ..Config::new("test") }, endpoint(1)).await.unwrap();
 }
 
 #[tokio::test]
@@ -75,12 +76,15 @@ async fn unusable_files_are_named() {
     let ((dir, good), (_other_dir, other)) = (files(), files());
     for (files, cause) in [
         (TlsFiles { ca: dir.path().join("missing.pem"), ..good.clone() }, "missing.pem: No such file"),
-        (TlsFiles { cert: good.key.clone(), ..good.clone() }, "key.pem: it has no certificate"),
-        (TlsFiles { key: good.ca.clone(), ..good.clone() }, "ca.pem: it has no unencrypted private key"),
+        (TlsFiles { cert: good.key.clone(), ..good.clone() }, "key.pem: it has no `BEGIN CERTIFICATE`"),
+        (TlsFiles { key: good.ca.clone(), ..good.clone() }, "ca.pem: it has no `BEGIN PRIVATE KEY`"),
         (TlsFiles { key: other.key.clone(), ..good.clone() }, "key.pem: it is not the key of"),
     ] {
-        let error =
-            Client::bind(Config { tls: Some(files), ..Config::new("test") }, endpoint(1)).await.err().unwrap().to_string();
+        let error = Client::bind(Config { tls: Some(files), ports: 0..=0, ..Config::new("test") }, endpoint(1))
+            .await
+            .err()
+            .unwrap()
+            .to_string();
         assert!(error.contains(cause), "{error}");
     }
 }

@@ -51,8 +51,6 @@ fn each_mismatch_has_its_own_error() {
     assert_eq!(error("", &[24, 32], "error-encrypted"), DecodeError::WrongKey);
     assert_eq!(error("blue", &[16], "error-encrypted"), DecodeError::LabelUnsupported);
     assert_eq!(error("", &[16], "error-plaintext"), DecodeError::KeyUnexpected);
-    // Whoever has a key must not be shown a view that is not authenticated.
-    assert_eq!(error("", &[16], "protocol-2"), DecodeError::KeyUnexpected);
     let text = "remote state is encrypted and encryption is not configured";
     assert_eq!(error("", &[], "error-plaintext"), DecodeError::Rejected(text.into()));
 }

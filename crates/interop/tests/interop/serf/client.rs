@@ -65,6 +65,16 @@ async fn wrong_key_or_label_is_denied_after_one_request() {
     }
 }
 
+/// Consul replies like this while encryption is being enabled.
+#[tokio::test]
+async fn plaintext_reply_to_an_encrypted_request_is_marked() {
+    let (mut session, _) = start(&[32], vec![reply("protocol-2"), reply("encrypted-v1")]).await;
+    assert!(session.poll().await.unwrap().is_unauthenticated);
+    assert!(!session.poll().await.unwrap().is_unauthenticated);
+    let (mut session, _) = start(&[], vec![reply("protocol-2")]).await;
+    assert!(!session.poll().await.unwrap().is_unauthenticated);
+}
+
 #[tokio::test]
 async fn client_switches_to_the_key_that_the_node_uses() {
     let script = vec![reply("error-encrypted"), reply("encrypted-v0"), reply("encrypted-v1"), reply("encrypted-v1")];

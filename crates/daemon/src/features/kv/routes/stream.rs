@@ -28,7 +28,8 @@ pub(super) async fn watch(
     headers: HeaderMap,
 ) -> Result<Sse<impl Stream<Item = Result<Event, Infallible>>>, Problem> {
     // A browser reconnects with its original URL, so the header is the more recent of the two.
-    let last = headers.get("last-event-id").map(|id| String::from_utf8_lossy(id.as_bytes()).into_owned());
+    let last =
+        headers.get("last-event-id").filter(|id| !id.is_empty()).map(|id| String::from_utf8_lossy(id.as_bytes()).into_owned());
     let from =
         last.or(from).map(|cursor| cursor.parse::<Cursor>().map_err(|why| Problem::bad_request(format!("{cursor:?}: {why}"))));
     let from = from.transpose()?;

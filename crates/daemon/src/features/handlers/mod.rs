@@ -1,0 +1,55 @@
+//! The socket for handlers, which allows less than the control socket.
+
+use super::Feature;
+use crate::control;
+use crate::launch::Launch;
+use crate::settings::Shape::{List, Text};
+use crate::settings::{Invalid, Setting, invalid, read};
+use crate::socket_path::MAX_PATH;
+use bruit_api::access::Scope;
+use bruit_http::Listener;
+use std::path::PathBuf;
+
+pub(super) const FEATURE: Feature = Feature { settings: SETTINGS, listen: |launch| Box::pin(listen(launch)), ..Feature::EMPTY };
+
+/// What `bruit handle` and `bruit watch` need.
+const DEFAULT_SCOPES: [Scope; 2] = [Scope::Read, Scope::ExecuteQueries];
+
+#[rustfmt::skip]
+const SETTINGS: &[Setting] = &[
+    Setting::new("handler_socket", Text, |s, v| socket(v).map(|x| s.edit::<HandlerSettings>().socket = Some(x)))
+        .flag("--handler-socket", "PATH").takes("a path")
+        .help("A second Unix socket, for handlers. Its owner and group have only the scopes in handler_scopes"),
+    Setting::new("handler_scopes", List, |s, v| scopes(v).map(|x| s.edit::<HandlerSettings>().scopes = Some(x)))
+        .flag("--handler-scope", "SCOPE").takes("a list of scopes")
+        .help("What that socket allows. The default is read and execute:queries"),
+];
+
+#[derive(Clone, Debug, Default)]
+struct HandlerSettings {
+    socket: Option<PathBuf>,
+    scopes: Option<Vec<Scope>>,
+}
+
+fn socket(texts: &mut Vec<String>) -> Result<PathBuf, Invalid> {
+    let path = read::path(texts, "a socket")?;
+    match path.as_os_str().len() {
+        size if size > MAX_PATH => Err(invalid(format!("the path is {size} bytes long, but a socket's limit is {MAX_PATH}"))),
+        _ if control::is_other_file(&path) => Err(invalid(format!("{} exists, and is not a socket", path.display()))),
+        _ => Ok(path),
+    }
+}
+
+fn scopes(texts: &[String]) -> Result<Vec<Scope>, Invalid> {
+    texts.iter().flat_map(|text| text.split(',')).map(|scope| scope.trim().parse::<Scope>().map_err(invalid)).collect()
+}
+
+async fn listen(launch: &mut Launch) -> anyhow::Result<()> {
+    let settings = launch.settings.get::<HandlerSettings>();
+    let Some(path) = &settings.socket else { return Ok(()) };
+    let scopes = settings.scopes.as_deref().unwrap_or(&DEFAULT_SCOPES).into();
+    let (listener, file) = control::bind(path, &control::HANDLER_SOCKET).await?;
+    launch.api_listeners.push(Listener::Handlers(listener, scopes));
+    launch.socket_files.push(file);
+    Ok(())
+}

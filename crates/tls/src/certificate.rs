@@ -1,0 +1,186 @@
+//! The rules that OpenSSL applies to a single certificate, and that webpki leaves out.
+
+use crate::refusal::Refusal;
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use std::net::IpAddr;
+use std::ops::RangeInclusive;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use x509_parser::certificate::X509Certificate;
+use x509_parser::extensions::{GeneralName, ParsedExtension};
+use x509_parser::time::ASN1Time;
+use x509_parser::x509::{SubjectPublicKeyInfo, X509Version};
+
+/// The side of a connection that a certificate must be allowed for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Usage {
+    Server,
+    Client,
+}
+
+/// A parsed certificate of any X.509 version.
+pub(crate) struct Certificate<'a> {
+    der: &'a [u8],
+    parsed: X509Certificate<'a>,
+}
+
+/// Returns the period in which a certificate is valid, or `None` if it is malformed.
+pub fn validity(certificate: &[u8]) -> Option<RangeInclusive<SystemTime>> {
+    let certificate = Certificate::parse(certificate).ok()?;
+    let period = certificate.parsed.validity();
+    Some(UNIX_EPOCH + since_epoch(period.not_before)..=UNIX_EPOCH + since_epoch(period.not_after))
+}
+
+fn since_epoch(time: ASN1Time) -> Duration {
+    Duration::from_secs(time.timestamp().try_into().unwrap_or(0))
+}
+
+impl<'a> Certificate<'a> {
+    pub(crate) fn parse(der: &'a [u8]) -> Result<Certificate<'a>, Refusal> {
+        let (_, parsed) = x509_parser::parse_x509_certificate(der).map_err(|_| Refusal::Malformed)?;
+        Ok(Certificate { der, parsed })
+    }
+
+    pub(crate) fn public_key(&self) -> &SubjectPublicKeyInfo<'_> {
+        self.parsed.public_key()
+    }
+
+    fn extensions(&self) -> impl Iterator<Item = &ParsedExtension<'a>> {
+        self.parsed.extensions().iter().map(|extension| extension.parsed_extension())
+    }
+
+    /// Returns whether this certificate names `issuer`, by its subject and its key's identifier. No signature is checked.
+    pub(crate) fn names_issuer(&self, issuer: &Certificate<'_>) -> bool {
+        let named = self.extensions().find_map(|extension| match extension {
+            ParsedExtension::AuthorityKeyIdentifier(authority) => Some(authority.key_identifier.as_ref()?.0),
+            _ => None,
+        });
+        let actual = issuer.extensions().find_map(|extension| match extension {
+            ParsedExtension::SubjectKeyIdentifier(identifier) => Some(identifier.0),
+            _ => None,
+        });
+        self.parsed.issuer().as_raw() == issuer.parsed.subject().as_raw()
+            && named.zip(actual).is_none_or(|(named, actual)| named == actual)
+    }
+
+    pub(crate) fn is_self_issued(&self) -> bool {
+        self.names_issuer(self)
+    }
+
+    /// Checks the certificate with which a peer identifies itself.
+    pub(crate) fn check_end_entity(&self, usage: Usage, now: UnixTime) -> Result<(), Refusal> {
+        self.check_any(usage, now)?;
+        let is_allowed = self.extensions().all(|extension| match extension {
+            ParsedExtension::KeyUsage(key) => key.digital_signature() || key.key_encipherment() || key.key_agreement(),
+            ParsedExtension::NSCertType(kind) if usage == Usage::Server => kind.ssl_server(),
+            _ => true,
+        });
+        if is_allowed { Ok(()) } else { Err(Refusal::WrongUsage) }
+    }
+
+    /// Checks a certificate that has signed another, and has `below` intermediates between itself and the peer's certificate.
+    pub(crate) fn check_issuer(&self, below: usize, usage: Usage, now: UnixTime) -> Result<(), Refusal> {
+        let may_sign = self.parsed.key_usage().map_err(|_| Refusal::Malformed)?.map(|key| key.value.key_cert_sign());
+        let constraints = self.parsed.basic_constraints().map_err(|_| Refusal::Malformed)?.map(|extension| extension.value);
+        let is_ca = match constraints {
+            Some(constraints) => constraints.ca,
+            // Roots that are older than basicConstraints. webpki refuses such an intermediate.
+            None => may_sign.is_some() || (self.parsed.version() == X509Version::V1 && self.is_self_issued()),
+        };
+        if !is_ca || may_sign == Some(false) {
+            return Err(Refusal::IssuerIsNotCa);
+        }
+        if constraints.and_then(|constraints| constraints.path_len_constraint).is_some_and(|limit| below > limit as usize) {
+            return Err(Refusal::Constraint);
+        }
+        self.check_any(usage, now)
+    }
+
+    /// Checks what holds for each certificate of a chain.
+    fn check_any(&self, usage: Usage, now: UnixTime) -> Result<(), Refusal> {
+        self.check_dates(now)?;
+        for extension in self.parsed.extensions() {
+            match extension.parsed_extension() {
+                ParsedExtension::ExtendedKeyUsage(key) => {
+                    let is_allowed = if usage == Usage::Server { key.server_auth } else { key.client_auth };
+                    if !is_allowed {
+                        return Err(Refusal::WrongUsage);
+                    }
+                }
+                ParsedExtension::UnsupportedExtension { .. } if extension.critical => return Err(Refusal::CriticalExtension),
+                ParsedExtension::ParseError { .. } if extension.critical => return Err(Refusal::Malformed),
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn check_dates(&self, now: UnixTime) -> Result<(), Refusal> {
+        let not_before = UnixTime::since_unix_epoch(since_epoch(self.parsed.validity().not_before));
+        let not_after = UnixTime::since_unix_epoch(since_epoch(self.parsed.validity().not_after));
+        match now {
+            _ if now < not_before => Err(Refusal::NotYetValid { not_before, now }),
+            _ if now > not_after => Err(Refusal::Expired { not_after, now }),
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks that the certificate names a server. The common name counts only if the certificate is itself trusted, because a
+    /// CA's name constraints do not cover it.
+    pub(crate) fn check_name(&self, name: &ServerName<'_>, is_pinned: bool) -> Result<(), Refusal> {
+        let expected = name.to_str().into_owned();
+        let presented = self.alternative_names();
+        if presented.is_empty() {
+            let common_name = self.parsed.subject().iter_common_name().last().and_then(|name| name.as_str().ok());
+            let is_named = is_pinned && common_name.is_some_and(|pattern| matches_common_name(pattern, name));
+            return if is_named { Ok(()) } else { Err(Refusal::NoName(expected)) };
+        }
+        let der = CertificateDer::from(self.der);
+        let verified = webpki::EndEntityCert::try_from(&der)?.verify_is_valid_for_subject_name(name);
+        verified.map_err(|_| Refusal::WrongName { expected, presented: presented.join(", ") })
+    }
+
+    /// Returns the host names and addresses in the subjectAltName.
+    fn alternative_names(&self) -> Vec<String> {
+        let Ok(Some(extension)) = self.parsed.subject_alternative_name() else { return Vec::new() };
+        let text = |name: &GeneralName<'_>| match *name {
+            GeneralName::DNSName(host) => Some(host.to_owned()),
+            GeneralName::IPAddress(bytes) => {
+                let address =
+                    <[u8; 4]>::try_from(bytes).map(IpAddr::from).or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from));
+                Some(address.map_or_else(|_| "a malformed address".into(), |address| address.to_string()))
+            }
+            _ => None,
+        };
+        extension.value.general_names.iter().filter_map(text).collect()
+    }
+}
+
+/// A wildcard stands for the first label of a host name, and needs two more.
+fn matches_common_name(pattern: &str, name: &ServerName<'_>) -> bool {
+    let text = name.to_str();
+    match (pattern.strip_prefix("*."), name) {
+        (Some(domain), ServerName::DnsName(_)) => {
+            domain.contains('.') && text.split_once('.').is_some_and(|(_, rest)| rest.eq_ignore_ascii_case(domain))
+        }
+        _ => pattern.eq_ignore_ascii_case(&text),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn wildcard_in_a_common_name_covers_one_label_of_a_host_name() {
+        for (pattern, name, expected) in [
+            ("*.example.org", "a.EXAMPLE.org", true),
+            ("*.example.org", "a.b.example.org", false),
+            ("*.example.org", "example.org", false),
+            ("*.org", "example.org", false),
+            ("*.0.0.1", "127.0.0.1", false),
+            ("127.0.0.1", "127.0.0.1", true),
+        ] {
+            assert_eq!(matches_common_name(pattern, &name.try_into().unwrap()), expected, "{pattern} {name}");
+        }
+    }
+}
