@@ -94,6 +94,8 @@ pub(crate) struct Feature {
     pub(crate) errors: fn(&Settings, &Values) -> Vec<Fault>,
     /// Returns the likely mistakes in the settings.
     pub(crate) warnings: fn(&Settings, &Values) -> Vec<Fault>,
+    /// Returns the reasons that a start would fail on this machine as this user.
+    pub(crate) local_obstacles: fn(&Settings) -> Vec<String>,
     /// Reads its files in the data directory, and may block. A failure counts as invalid settings.
     pub(crate) restore: fn(&mut Launch) -> Result<(), String>,
     /// Checks, for `bruit config validate`, the files that a later hook than `restore` reads. It may block, but changes nothing.
@@ -127,6 +129,7 @@ impl Feature {
         complete: |_, _, _| Ok(()),
         errors: |_, _| Vec::new(),
         warnings: |_, _| Vec::new(),
+        local_obstacles: |_| Vec::new(),
         restore: |_| Ok(()),
         check_data: |_| Ok(()),
         listen: |_| Box::pin(ready(Ok(()))),

@@ -87,9 +87,10 @@ impl Certificate {
             rustls::Error::InconsistentKeys(InconsistentKeys::KeyMismatch) => {
                 BadCertificate::Key("the key does not match the first certificate in tls_cert".into())
             }
-            rustls::Error::InvalidCertificate(why) => {
-                BadCertificate::Chain(format!("the certificate is not valid X.509 version 3 with a subjectAltName: {why}"))
-            }
+            rustls::Error::InvalidCertificate(_) => BadCertificate::Chain(
+                "the certificate is not valid X.509 version 3 with a subjectAltName, or has an unsupported critical extension"
+                    .into(),
+            ),
             _ => BadCertificate::Key("the key is not RSA of 2048 to 4096 bits, ECDSA P-256 or P-384, or Ed25519".into()),
         })?;
         config.alpn_protocols = vec![b"http/1.1".to_vec()];

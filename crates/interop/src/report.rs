@@ -30,11 +30,10 @@ impl Report {
         self.nodes.iter().any(NodeReport::is_answering)
     }
 
-    /// Returns the number of nodes that answer. An alias is assumed to be one of those that answer at their own addresses.
+    /// Returns the number of answering nodes that are certainly distinct. Any alias may be one of the others.
     pub fn answering(&self) -> usize {
-        let count = |alias: bool| self.nodes.iter().filter(|node| node.is_answering() && node.alias == alias).count();
-        let running = self.members.iter().filter(|named| named.member.status.is_running()).count();
-        count(false).max(count(true).min(running.max(1)))
+        let distinct = self.nodes.iter().filter(|node| node.is_answering() && !node.alias).count();
+        distinct.max(self.is_current().into())
     }
 
     /// Returns the number of members with each status.

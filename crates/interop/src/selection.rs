@@ -50,12 +50,12 @@ impl Selection {
         self.seeds = seeds;
     }
 
-    /// Takes the seeds that may be other addresses of members. Unless they would fill all slots, they get additional ones.
+    /// Takes the seeds that may be other addresses of members. They get additional slots, unless there is nothing to compare.
     pub(crate) fn set_aliases(&mut self, aliases: &BTreeSet<SocketAddr>, are_redundant: bool) {
         self.redundant = if are_redundant { aliases.clone() } else { BTreeSet::new() };
         self.slots.retain(|slot| !self.redundant.contains(&slot.node));
         let asked = self.nodes().filter(|node| aliases.contains(node)).count();
-        self.limit = if asked < self.wanted { (self.wanted + asked).min(MAX_NODES) } else { self.wanted };
+        self.limit = if self.wanted > 1 { (self.wanted + asked).min(MAX_NODES) } else { self.wanted };
         self.slots.truncate(self.limit);
     }
 

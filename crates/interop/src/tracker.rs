@@ -103,8 +103,7 @@ impl Tracker {
         let answers = self.answers.entry(node).or_default();
         match &outcome {
             Ok(view) => {
-                let is_listed = view.members.values().any(|member| member.address == Some(node));
-                if is_listed {
+                if view.is_identified || view.members.values().any(|member| member.address == Some(node)) {
                     self.aliases.remove(&node);
                 } else if self.selection.seeds().contains(&node) {
                     self.aliases.insert(node);

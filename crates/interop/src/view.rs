@@ -13,6 +13,8 @@ pub struct View {
     pub members: BTreeMap<String, Member>,
     /// Recent user events, oldest first. Cassandra has none.
     pub events: Vec<UserEvent>,
+    /// Whether the node has stated the address at which it was asked as its own. Serf never says which member it is.
+    pub is_identified: bool,
     /// Whether the node replied in plaintext although the client has a key.
     pub is_unauthenticated: bool,
 }

@@ -48,18 +48,28 @@ impl<'a> Certificate<'a> {
         self.parsed.extensions().iter().map(|extension| extension.parsed_extension())
     }
 
-    /// Returns whether this certificate names `issuer`, by its subject and its key's identifier. No signature is checked.
+    /// Returns the encoded name of the issuer.
+    pub(crate) fn issuer_name(&self) -> &[u8] {
+        self.parsed.issuer().as_raw()
+    }
+
+    /// Returns whether this certificate names `issuer`: its subject, and any key identifier and serial number. No signature is
+    /// checked.
     pub(crate) fn names_issuer(&self, issuer: &Certificate<'_>) -> bool {
-        let named = self.extensions().find_map(|extension| match extension {
-            ParsedExtension::AuthorityKeyIdentifier(authority) => Some(authority.key_identifier.as_ref()?.0),
+        let key_id = issuer.extensions().find_map(|extension| match extension {
+            ParsedExtension::SubjectKeyIdentifier(identifier) => Some(identifier),
             _ => None,
         });
-        let actual = issuer.extensions().find_map(|extension| match extension {
-            ParsedExtension::SubjectKeyIdentifier(identifier) => Some(identifier.0),
-            _ => None,
+        let has_same_ids = self.extensions().all(|extension| {
+            let ParsedExtension::AuthorityKeyIdentifier(named) = extension else { return true };
+            named.key_identifier.as_ref().zip(key_id).is_none_or(|(named, actual)| named == actual)
+                && named.authority_cert_serial.is_none_or(|serial| serial == issuer.parsed.raw_serial())
         });
-        self.parsed.issuer().as_raw() == issuer.parsed.subject().as_raw()
-            && named.zip(actual).is_none_or(|(named, actual)| named == actual)
+        has_same_ids && self.issuer_name() == issuer.parsed.subject().as_raw()
+    }
+
+    pub(crate) fn der(&self) -> CertificateDer<'a> {
+        self.der.into()
     }
 
     pub(crate) fn is_self_issued(&self) -> bool {
@@ -131,38 +141,67 @@ impl<'a> Certificate<'a> {
         let presented = self.alternative_names();
         if presented.is_empty() {
             let common_name = self.parsed.subject().iter_common_name().last().and_then(|name| name.as_str().ok());
-            let is_named = is_pinned && common_name.is_some_and(|pattern| matches_common_name(pattern, name));
+            let is_named = is_pinned && common_name.is_some_and(|pattern| matches_pattern(pattern, name));
             return if is_named { Ok(()) } else { Err(Refusal::NoName(expected)) };
         }
-        let der = CertificateDer::from(self.der);
-        let verified = webpki::EndEntityCert::try_from(&der)?.verify_is_valid_for_subject_name(name);
-        verified.map_err(|_| Refusal::WrongName { expected, presented: presented.join(", ") })
+        if presented.iter().any(|alternative| alternative.covers(name)) {
+            return Ok(());
+        }
+        let presented = presented.iter().map(AlternativeName::describe).collect::<Vec<_>>().join(", ");
+        Err(Refusal::WrongName { expected, presented })
     }
 
-    /// Returns the host names and addresses in the subjectAltName.
-    fn alternative_names(&self) -> Vec<String> {
+    fn alternative_names(&self) -> Vec<AlternativeName<'a>> {
         let Ok(Some(extension)) = self.parsed.subject_alternative_name() else { return Vec::new() };
-        let text = |name: &GeneralName<'_>| match *name {
-            GeneralName::DNSName(host) => Some(host.to_owned()),
+        let convert = |name: &GeneralName<'a>| match *name {
+            GeneralName::DNSName(host) => Some(AlternativeName::Host(host)),
             GeneralName::IPAddress(bytes) => {
                 let address =
                     <[u8; 4]>::try_from(bytes).map(IpAddr::from).or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from));
-                Some(address.map_or_else(|_| "a malformed address".into(), |address| address.to_string()))
+                Some(AlternativeName::Address(address.ok()))
             }
             _ => None,
         };
-        extension.value.general_names.iter().filter_map(text).collect()
+        extension.value.general_names.iter().filter_map(convert).collect()
     }
 }
 
-/// A wildcard stands for the first label of a host name, and needs two more.
-fn matches_common_name(pattern: &str, name: &ServerName<'_>) -> bool {
+/// An entry of the subjectAltName that names a server.
+enum AlternativeName<'a> {
+    Host(&'a str),
+    /// `None` if it is malformed.
+    Address(Option<IpAddr>),
+}
+
+impl AlternativeName<'_> {
+    fn covers(&self, name: &ServerName<'_>) -> bool {
+        match (self, name) {
+            (AlternativeName::Host(pattern), ServerName::DnsName(_)) => matches_pattern(pattern, name),
+            (AlternativeName::Address(address), ServerName::IpAddress(expected)) => *address == Some(IpAddr::from(*expected)),
+            _ => false,
+        }
+    }
+
+    fn describe(&self) -> String {
+        match self {
+            AlternativeName::Host(host) if host.parse::<IpAddr>().is_ok() => format!("DNS:{host} (which should be IP:{host})"),
+            AlternativeName::Host(host) => (*host).into(),
+            AlternativeName::Address(Some(address)) => address.to_string(),
+            AlternativeName::Address(None) => "a malformed address".into(),
+        }
+    }
+}
+
+/// A wildcard stands for the first label of a host name, and needs two more. A final dot is ignored.
+fn matches_pattern(pattern: &str, name: &ServerName<'_>) -> bool {
     let text = name.to_str();
+    let text = text.strip_suffix('.').unwrap_or(&text);
+    let pattern = pattern.strip_suffix('.').unwrap_or(pattern);
     match (pattern.strip_prefix("*."), name) {
         (Some(domain), ServerName::DnsName(_)) => {
             domain.contains('.') && text.split_once('.').is_some_and(|(_, rest)| rest.eq_ignore_ascii_case(domain))
         }
-        _ => pattern.eq_ignore_ascii_case(&text),
+        _ => pattern.eq_ignore_ascii_case(text),
     }
 }
 
@@ -171,16 +210,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn wildcard_in_a_common_name_covers_one_label_of_a_host_name() {
+    fn wildcard_covers_one_label_of_a_host_name() {
         for (pattern, name, expected) in [
             ("*.example.org", "a.EXAMPLE.org", true),
             ("*.example.org", "a.b.example.org", false),
             ("*.example.org", "example.org", false),
+            ("a.example.org", "a.example.org.", true),
             ("*.org", "example.org", false),
             ("*.0.0.1", "127.0.0.1", false),
             ("127.0.0.1", "127.0.0.1", true),
         ] {
-            assert_eq!(matches_common_name(pattern, &name.try_into().unwrap()), expected, "{pattern} {name}");
+            assert_eq!(matches_pattern(pattern, &name.try_into().unwrap()), expected, "{pattern} {name}");
         }
     }
 }

@@ -5,6 +5,7 @@
 //! most self-signed certificates that OpenSSL makes.
 
 mod certificate;
+mod key_exchange;
 mod pem;
 mod refusal;
 mod signature;
@@ -34,11 +35,13 @@ pub fn cause(error: &std::io::Error) -> Option<&rustls::Error> {
 /// Describes a handshake that failed for another reason than a [`Refusal`].
 pub fn describe(error: &rustls::Error) -> String {
     use rustls::AlertDescription::{CertificateRequired, HandshakeFailure, InsufficientSecurity, ProtocolVersion};
-    use rustls::Error::{AlertReceived, InvalidMessage, PeerIncompatible};
+    use rustls::Error::{AlertReceived, InvalidMessage, PeerIncompatible, PeerMisbehaved};
+    use rustls::PeerMisbehaved::SignedKxWithWrongAlgorithm;
     match error {
         AlertReceived(ProtocolVersion) | PeerIncompatible(_) => "the server's TLS is too old or unusual".into(),
         AlertReceived(CertificateRequired) => "the server requires a client certificate".into(),
         AlertReceived(HandshakeFailure | InsufficientSecurity) => "the server rejected the ciphers or curves".into(),
+        PeerMisbehaved(SignedKxWithWrongAlgorithm) => "the server's type of key needs TLS 1.3".into(),
         InvalidMessage(_) => "the server does not speak TLS".into(),
         _ => error.to_string(),
     }

@@ -5,6 +5,7 @@ use rustls::{CertificateError, OtherError};
 use std::fmt::Display;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
+use x509_parser::oid_registry::OID_PKCS1_RSASSAPSS;
 
 /// Why a certificate was refused. The text refers to it as "it", and may quote names from it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -58,13 +59,16 @@ pub enum Refusal {
     #[error("it violates the name constraints or the path length of an issuer")]
     Constraint,
     /// The algorithm of a signature in the chain is weak or rare.
-    #[error("its chain has a signature other than RSA, ECDSA or Ed25519 with SHA-256, SHA-384 or SHA-512")]
+    #[error("its chain has a signature with a hash other than SHA-256, SHA-384 or SHA-512, or by an unusual key")]
     UnsupportedSignature,
+    /// The parameters of an RSA-PSS signature in the chain are not the usual ones.
+    #[error("its chain has an RSA-PSS signature by a PSS-only key, or with a salt that is not as long as the hash")]
+    UnsupportedPss,
     /// Its key is weak or rare.
     #[error("its key is not RSA of 2048 to 8192 bits, ECDSA P-256, P-384 or P-521, or Ed25519")]
     UnsupportedKey,
     /// It has a restriction that cannot be checked.
-    #[error("it or an issuer has an unknown critical extension")]
+    #[error("it or an issuer has an unsupported critical extension")]
     CriticalExtension,
     /// The peer's signature of the handshake is wrong.
     #[error("the server does not have its private key")]
@@ -99,9 +103,9 @@ impl Refusal {
             Refusal::Version1 => "is X.509 version 1",
             Refusal::WrongUsage => "is not meant for a server",
             Refusal::Constraint => "violates a constraint of its issuer",
-            Refusal::UnsupportedSignature => "has a weak or unsupported signature",
+            Refusal::UnsupportedSignature | Refusal::UnsupportedPss => "has a weak or unsupported signature",
             Refusal::UnsupportedKey => "has a weak or unsupported key",
-            Refusal::CriticalExtension => "has an unknown critical extension",
+            Refusal::CriticalExtension => "has an unsupported critical extension",
             Refusal::WrongKey => "does not match the server's key",
             Refusal::Malformed => "is malformed",
         }
@@ -130,6 +134,12 @@ impl From<webpki::Error> for Refusal {
             Error::UnsupportedCertVersion => Refusal::Version1,
             Error::RequiredEkuNotFoundContext(_) | Error::EmptyEkuExtension => Refusal::WrongUsage,
             Error::NameConstraintViolation | Error::PathLenConstraintViolated => Refusal::Constraint,
+            Error::UnsupportedSignatureAlgorithmContext(context) if is_pss(&context.signature_algorithm_id) => {
+                Refusal::UnsupportedPss
+            }
+            Error::UnsupportedSignatureAlgorithmForPublicKeyContext(context) if is_pss(&context.signature_algorithm_id) => {
+                Refusal::UnsupportedPss
+            }
             Error::UnsupportedSignatureAlgorithmContext(_) | Error::UnsupportedSignatureAlgorithmForPublicKeyContext(_) => {
                 Refusal::UnsupportedSignature
             }
@@ -137,4 +147,9 @@ impl From<webpki::Error> for Refusal {
             _ => Refusal::Malformed,
         }
     }
+}
+
+/// An encoded algorithm starts with the tag, the length and the bytes of its object identifier.
+fn is_pss(algorithm: &[u8]) -> bool {
+    algorithm.get(2..).is_some_and(|rest| rest.starts_with(OID_PKCS1_RSASSAPSS.as_bytes()))
 }

@@ -4,12 +4,11 @@ use crate::certificate::{Certificate, Usage};
 use crate::refusal::Refusal;
 use crate::signature::ALGORITHMS;
 use rustls::pki_types::{CertificateDer, TrustAnchor, UnixTime};
-use std::cell::Cell;
 use std::sync::LazyLock;
-use webpki::{EndEntityCert, KeyUsage, VerifiedPath};
+use webpki::{EndEntityCert, KeyUsage};
 
-/// The longest chain whose dates are checked above a pinned certificate. It ends the search among issuers that name each other.
-const MAX_ISSUERS: usize = 8;
+/// The most intermediates in a chain, which is webpki's limit.
+const MAX_INTERMEDIATES: usize = 6;
 
 /// The system's certificates. They are read once, when they are first needed.
 pub(crate) static SYSTEM: LazyLock<Store> = LazyLock::new(|| Store::new(rustls_native_certs::load_native_certs().certs));
@@ -59,57 +58,79 @@ impl Store {
 
     pub(crate) fn verify(&self, chain: Chain<'_>) -> Result<Trust, Refusal> {
         let end_entity = Certificate::parse(chain.end_entity)?;
-        let trust = if self.certificates.iter().any(|trusted| trusted == chain.end_entity) {
-            self.check_issuers_dates(chain)?;
-            Trust::Pinned
-        } else if end_entity.is_self_issued() {
-            return Err(if self.find_path(chain).is_ok() { Refusal::SameSubject } else { Refusal::UnknownIssuer });
-        } else {
-            self.find_path(chain)?;
-            Trust::Issued
-        };
-        end_entity.check_end_entity(chain.usage, chain.now)?;
-        Ok(trust)
-    }
-
-    /// A pinned certificate needs no issuer, but those that are present must be current.
-    fn check_issuers_dates(&self, chain: Chain<'_>) -> Result<(), Refusal> {
-        let mut current = Certificate::parse(chain.end_entity)?;
-        for _ in 0..MAX_ISSUERS {
-            if current.is_self_issued() {
-                break;
+        let is_pinned = self.certificates.iter().any(|trusted| trusted == chain.end_entity);
+        let path = self.build_path(chain)?;
+        match (is_pinned, end_entity.is_self_issued()) {
+            (true, true) => {}
+            // A pinned certificate needs no issuer, but those that are present must be current.
+            (true, false) => {
+                let root = path.roots.first().map(|(root, _)| root);
+                path.intermediates.iter().chain(root).try_for_each(|issuer| issuer.check_dates(chain.now))?;
             }
-            let known = self.certificates.iter().chain(chain.intermediates).filter_map(|der| Certificate::parse(der).ok());
-            let issuers = known.filter(|issuer| current.names_issuer(issuer));
-            let Some(issuer) = issuers.min_by_key(|issuer| issuer.check_dates(chain.now).is_err()) else { break };
-            issuer.check_dates(chain.now)?;
-            current = issuer;
+            (false, true) => return Err(if path.verify(chain).is_ok() { Refusal::SameSubject } else { Refusal::UnknownIssuer }),
+            (false, false) => path.verify(chain)?,
         }
-        Ok(())
+        end_entity.check_end_entity(chain.usage, chain.now)?;
+        Ok(if is_pinned { Trust::Pinned } else { Trust::Issued })
     }
 
-    fn find_path(&self, chain: Chain<'_>) -> Result<(), Refusal> {
-        // The reason for rejecting a complete path says more than webpki's error for any other.
-        let rejected = Cell::new(None);
-        let check = |path: &VerifiedPath<'_>| {
-            self.check_path(path, chain).map_err(|refusal| {
-                rejected.set(Some(refusal));
-                webpki::Error::UnknownIssuer
-            })
-        };
+    /// Follows the issuers as OpenSSL does, without backtracking: a trusted one ends the path, and otherwise the first current
+    /// one that the peer has sent continues it.
+    fn build_path<'a>(&'a self, chain: Chain<'a>) -> Result<Path<'a>, Refusal> {
+        let end_entity = Certificate::parse(chain.end_entity)?;
+        let is_outdated = |certificate: &Certificate<'_>| certificate.check_dates(chain.now).is_err();
+        let mut sent: Vec<_> = chain.intermediates.iter().filter_map(|der| Certificate::parse(der).ok()).collect();
+        sent.sort_by_key(is_outdated);
+        let mut intermediates = Vec::new();
+        loop {
+            let last = intermediates.last().unwrap_or(&end_entity);
+            let mut roots = self.issuers_of(last);
+            let is_complete = !roots.is_empty() || last.is_self_issued() || intermediates.len() == MAX_INTERMEDIATES;
+            let Some(next) = sent.iter().position(|issuer| last.names_issuer(issuer)).filter(|_| !is_complete) else {
+                roots.sort_by_key(|(root, _)| is_outdated(root));
+                return Ok(Path { intermediates, roots });
+            };
+            intermediates.push(sent.remove(next));
+        }
+    }
+
+    fn issuers_of(&self, certificate: &Certificate<'_>) -> Vec<(Certificate<'_>, &TrustAnchor<'static>)> {
+        // An anchor's subject lacks its header. This spares parsing all of the system's certificates.
+        let all = self.certificates.iter().zip(&self.anchors);
+        let similar = all.filter(|(_, anchor)| certificate.issuer_name().ends_with(&anchor.subject));
+        let parsed = similar.filter_map(|(der, anchor)| Some((Certificate::parse(der).ok()?, anchor)));
+        parsed.filter(|(issuer, _)| certificate.names_issuer(issuer)).collect()
+    }
+}
+
+/// The issuers of a peer's certificate, by their names.
+struct Path<'a> {
+    intermediates: Vec<Certificate<'a>>,
+    /// The trusted certificates that may have issued the last of them, with current ones first.
+    roots: Vec<(Certificate<'a>, &'a TrustAnchor<'static>)>,
+}
+
+impl Path<'_> {
+    fn verify(&self, chain: Chain<'_>) -> Result<(), Refusal> {
+        let intermediates: Vec<_> = self.intermediates.iter().map(Certificate::der).collect();
         let usage = if chain.usage == Usage::Server { KeyUsage::server_auth() } else { KeyUsage::client_auth() };
-        EndEntityCert::try_from(chain.end_entity)?
-            .verify_for_usage(&ALGORITHMS, &self.anchors, chain.intermediates, chain.now, usage, None, Some(&check))
-            .map(drop)
-            .map_err(|error| rejected.take().unwrap_or_else(|| error.into()))
-    }
-
-    fn check_path(&self, path: &VerifiedPath<'_>, chain: Chain<'_>) -> Result<(), Refusal> {
-        let index = self.anchors.iter().position(|anchor| std::ptr::eq(anchor, path.anchor())).expect("one of the anchors");
-        let root = CertificateDer::from(self.certificates[index].as_ref());
-        for (below, issuer) in path.intermediate_certificates().map(|issuer| issuer.der()).chain([root]).enumerate() {
-            Certificate::parse(&issuer)?.check_issuer(below, chain.usage, chain.now)?;
-        }
-        Ok(())
+        let verify_with = |root: &Certificate<'_>, anchor| {
+            for (below, issuer) in self.intermediates.iter().chain([root]).enumerate() {
+                issuer.check_issuer(below, chain.usage, chain.now)?;
+            }
+            let end_entity = EndEntityCert::try_from(chain.end_entity)?;
+            end_entity.verify_for_usage(
+                &ALGORITHMS,
+                std::slice::from_ref(anchor),
+                &intermediates,
+                chain.now,
+                usage,
+                None,
+                None,
+            )?;
+            Ok(())
+        };
+        let results = self.roots.iter().map(|(root, anchor)| verify_with(root, *anchor));
+        results.reduce(|first, next| if next.is_ok() { next } else { first }).unwrap_or(Err(Refusal::UnknownIssuer))
     }
 }

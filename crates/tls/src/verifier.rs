@@ -2,8 +2,8 @@
 
 use crate::certificate::{Certificate, Usage};
 use crate::refusal::Refusal;
-use crate::signature;
 use crate::store::{Chain, SYSTEM, Store, Trust};
+use crate::{key_exchange, signature};
 use rustls::client::WantsClientCert;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
@@ -40,7 +40,9 @@ impl Verifier {
 
     /// Begins the configuration of a client that uses this verifier.
     pub fn client(self: Arc<Self>) -> ConfigBuilder<ClientConfig, WantsClientCert> {
-        ClientConfig::builder_with_provider(crate::crypto_provider())
+        let mut provider = crate::crypto_provider();
+        Arc::make_mut(&mut provider).kx_groups.push(&key_exchange::P521);
+        ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .expect("the provider supports the default versions")
             .dangerous()

@@ -156,7 +156,8 @@ impl Connection {
             let status = response.status().as_u16();
             let body = Limited::new(response.into_body(), MAX_RESPONSE_BYTES).collect().await;
             let bytes = body.map_err(|e| broken(&endpoint, &e))?.to_bytes();
-            let value = serde_json::from_slice(&bytes).map_err(|e| broken(&endpoint, &e))?;
+            let why = || format!("the response (HTTP {status}) is not an agent's; if this is a proxy, check that the agent runs");
+            let value = serde_json::from_slice(&bytes).map_err(|_| broken(&endpoint, &why()))?;
             self.unless_token_replaced(Reply { status, value })
         };
         let limit = if request.path == HEALTH_PATH { LIVENESS_TIMEOUT } else { REQUEST_TIMEOUT };
@@ -177,7 +178,7 @@ impl Connection {
         let is_plain_tcp = self.endpoint == self.host;
         if is_plain_tcp && response.headers().get(header::CONNECTION).is_some_and(|value| value == "close") {
             let why = "the connection was closed before the request was sent; if this is the agent's --metrics address, which \
-                       serves no commands, use its --http address";
+                       serves no commands, use its --http address; a proxy must allow keep-alive";
             return Err(broken(&self.endpoint, &why));
         }
         Limited::new(response.into_body(), MAX_EVENT_BYTES).collect().await.map(drop).map_err(|e| broken(&self.endpoint, &e))

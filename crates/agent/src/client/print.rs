@@ -198,11 +198,16 @@ fn keys(Keys { encrypt, keys }: &Keys) {
 }
 
 pub(super) fn member_keys(members: &[MemberKeys]) {
+    let lacking = |member: &MemberKeys| {
+        let primary = member.keys.first()?;
+        members.iter().find(|other| other.status.as_str() != "left" && !other.keys.is_empty() && !other.keys.contains(primary))
+    };
     let row = |member: &MemberKeys| {
         let notes = [
             member.keys.is_empty().then(|| "too old, a library node, or not encrypting".into()),
             member.rotating_to.as_ref().map(|key| format!("rotating to {key}")),
             (!member.keys.is_empty() && !member.stored).then(|| "unable to persist".into()),
+            lacking(member).map(|other| format!("encrypts with a key that {} lacks", other.node)),
             member.key_file_outdated.then(|| "key file is outdated".into()),
             member.permissive.then(|| "accepts plaintext".into()),
         ];

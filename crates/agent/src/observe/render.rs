@@ -24,10 +24,12 @@ pub(super) fn join(sections: impl IntoIterator<Item = Vec<String>>) -> Vec<Strin
 /// Returns the member counts, and a line for each node that is asked.
 pub(super) fn summary(report: &Report) -> Vec<String> {
     let counts: Vec<_> = report.counts().iter().map(|(status, count)| format!("{count} {status}")).collect();
+    let addresses = report.nodes.iter().filter(|node| node.is_answering()).count();
     let verdict = match (report.answering(), report.disagreements.len(), report.age_seconds) {
         (0, _, None) => "no node has answered".into(),
         (0, _, Some(age)) => format!("no node answers, so this view is {} old", seconds(age)),
         (_, 0, _) if !report.settled => awaited(report),
+        (1, 0, _) if addresses > 1 => format!("{addresses} addresses agree, but they may lead to one node"),
         (1, 0, _) => "only one node answers".into(),
         (nodes, 0, _) => format!("{nodes} nodes agree"),
         (_, 1, _) => "1 disagreement".into(),

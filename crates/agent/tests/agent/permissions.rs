@@ -157,3 +157,27 @@ fn handler_socket_allows_only_its_scopes() {
     assert_stderr(&machine.bruit(&["agent", "--handler-socket", &file]), 78, &["is not a socket"]);
     assert_eq!(machine.read("precious"), "data");
 }
+
+#[test]
+fn validation_names_the_path_that_would_stop_the_agent() {
+    let machine = Machine::new();
+    for socket in ["bruit/a.sock", "data", "data/kv", "sockets/"] {
+        let settings = ["--data-dir", &machine.path("data"), "--handler-socket", &machine.path(socket)];
+        assert_exit(&machine.bruit(&[&["config", "validate"], &settings[..]].concat()), 78);
+    }
+    let bruit = copy_binary(&machine);
+    let run_as_nobody = |args: &[&str]| {
+        let mut command = Command::new("setpriv");
+        command.args(["--reuid", NOBODY, "--regid", NOBODY, "--clear-groups"]).arg(&bruit).args(args);
+        command.env("XDG_RUNTIME_DIR", &machine.0).output()
+    };
+    if !run_as_nobody(&["version"]).is_ok_and(|out| out.status.success()) {
+        return skipped("another user", "this needs root and setpriv");
+    }
+    let data = machine.path("data");
+    std::fs::create_dir(&data).expect("a directory");
+    std::os::unix::fs::chown(&data, NOBODY.parse().ok(), None).expect("the test runs as root");
+    let lock = machine.write("data/lock", "");
+    let out = run_as_nobody(&["config", "validate", "--data-dir", &data, "--handler-socket", &machine.path("handlers/a.sock")]);
+    assert_stderr(&out.expect("the command runs"), 0, &["would not start", &lock, "(XDG_RUNTIME_DIR)", "(handler_socket)"]);
+}

@@ -2,7 +2,10 @@
 
 use super::fault::Fault;
 use super::{Settings, Values, address};
+use crate::features::FEATURES;
+use crate::socket_path;
 use rustix::fs::{Access, access};
+use rustix::io::Errno;
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs, UdpSocket};
 use std::path::Path;
@@ -72,12 +75,33 @@ pub(super) fn local_obstacles(settings: &Settings, values: &Values) -> Vec<Strin
     let unbindable =
         |(name, host, port): Listener| Some(format!("cannot bind {host} ({name}): {}", try_bind(&host, port).err()?));
     let mut obstacles: Vec<String> = listeners(settings, values).into_iter().filter_map(unbindable).collect();
-    if let Some(directory) = settings.data_dir.as_deref().map(existing_ancestor)
-        && let Err(error) = access(directory, Access::WRITE_OK | Access::EXEC_OK)
+    if let Some(group) = settings.multicast
+        && let Err(error) = try_bind(&Ipv4Addr::UNSPECIFIED.to_string(), group.port())
     {
-        obstacles.push(format!("cannot write to {} (data_dir): {error}", directory.display()));
+        obstacles.push(format!("cannot bind the port of {group} (multicast): {error}"));
     }
+    obstacles.extend(unwritable(&socket_path::folder(), "XDG_RUNTIME_DIR"));
+    if let Some(directory) = &settings.data_dir {
+        obstacles.extend(unwritable(directory, "data_dir").or_else(|| inaccessible_file(directory)));
+    }
+    obstacles.extend(FEATURES.iter().flat_map(|feature| (feature.local_obstacles)(settings)));
     obstacles
+}
+
+/// Returns why this user can neither write to a directory nor create it. `setting` is what has chosen it.
+pub(crate) fn unwritable(directory: &Path, setting: &str) -> Option<String> {
+    let existing = existing_ancestor(directory);
+    let checked = if existing.is_dir() { access(existing, Access::WRITE_OK | Access::EXEC_OK) } else { Err(Errno::NOTDIR) };
+    Some(format!("cannot write to {} ({setting}): {}", existing.display(), checked.err()?))
+}
+
+/// Finds a file in the data directory that this user cannot use, such as one from a run with sudo.
+fn inaccessible_file(directory: &Path) -> Option<String> {
+    let files = std::fs::read_dir(directory).ok()?.flatten().map(|entry| entry.path());
+    files.filter(|path| !path.ends_with("lost+found")).find_map(|path| {
+        let error = access(&path, Access::READ_OK | Access::WRITE_OK).err()?;
+        Some(format!("cannot use {} (data_dir): {error}", path.display()))
+    })
 }
 
 /// Briefly binds a UDP socket. Uses the real port only if it is privileged, to avoid taking it from an agent that is starting.

@@ -119,7 +119,7 @@ impl Endpoints {
     /// Returns the node's view.
     pub fn view(&self) -> View {
         let members = self.entries.iter().map(|(endpoint, entry)| (endpoint.to_string(), entry.member(self.now())));
-        View { members: members.collect(), ..View::default() }
+        View { members: members.collect(), is_identified: true, ..View::default() }
     }
 
     fn now(&self) -> Time {

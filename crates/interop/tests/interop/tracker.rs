@@ -101,12 +101,14 @@ fn node_is_counted_once_by_whatever_address_it_was_named() {
 }
 
 #[test]
-fn nodes_behind_nat_are_counted_by_their_public_addresses() {
-    let mut run = Run::new(3);
-    run.tracker = Tracker::new([201, 202, 203].map(address).into(), 3);
-    run.tracker.update(Duration::ZERO);
-    let report = run.run(2, |node| if node > 200 { healthy(5) } else { refused() });
-    assert!(report.settled && report.answering() == 3, "{report:?}");
+fn aliases_leave_room_for_members_and_never_add_to_the_count() {
+    for (is_reachable, expected) in [(true, 2), (false, 1)] {
+        let mut run = Run { limit: 4, ..Run::new(2) };
+        run.tracker = Tracker::new([201, 202].map(address).into(), 2);
+        run.tracker.update(Duration::ZERO);
+        let report = run.run(20, |node| if node > 200 || is_reachable { healthy(5) } else { refused() });
+        assert!(report.settled && report.answering() == expected, "{report:?}");
+    }
 }
 
 #[test]

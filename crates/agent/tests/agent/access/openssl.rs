@@ -42,9 +42,14 @@ impl Certificate {
 
     /// Writes `INDEX.pem` and `INDEX.key`. The common name of number 0 is `localhost`.
     pub(super) fn issue(&self, machine: &Machine, index: usize, issuer: usize) {
-        let Certificate { key, digest, extensions, dates } = self;
         let name = if index == 0 { "localhost".into() } else { format!("ca-{index}") };
-        run(machine, &format!("req -new -nodes -newkey {key} -subj /CN={name} -keyout {index}.key -out request"));
+        run(machine, &format!("req -new -nodes -newkey {} -subj /CN={name} -keyout {index}.key -out {index}.csr", self.key));
+        self.sign(machine, index, issuer);
+    }
+
+    /// Replaces `INDEX.pem` with a certificate for the same name and key, and returns it.
+    pub(super) fn sign(&self, machine: &Machine, index: usize, issuer: usize) -> String {
+        let Certificate { digest, extensions, dates, .. } = self;
         machine.write("ca.cnf", CA_SETTINGS);
         machine.write("index", "");
         machine.write("extensions", extensions);
@@ -56,8 +61,9 @@ impl Certificate {
         let signer = if issuer == index { "-selfsign".into() } else { format!("-cert {issuer}.pem") };
         let extensions = if extensions.is_empty() { "" } else { "-extfile extensions" };
         let dates = format!("-startdate {start}0101000000Z -enddate {end}0101000000Z");
-        let files = format!("-config ca.cnf -in request -out {index}.pem -keyfile {issuer}.key");
+        let files = format!("-config ca.cnf -in {index}.csr -out {index}.pem -keyfile {issuer}.key");
         run(machine, &format!("ca -batch -notext {files} {signer} -md {digest} {dates} {extensions}"));
+        machine.read(&format!("{index}.pem"))
     }
 }
 

@@ -50,14 +50,14 @@ fn self_signed_certificates() {
         (&[Certificate { key: P521, ..LEAF_AND_CA }], 0, Accepted),
         (&[Certificate { key: "ed25519", digest: "null", ..LEAF }], 0, Accepted),
         (&[Certificate { key: "rsa-pss", ..LEAF }], 0, Accepted),
-        (&[Certificate { key: "ed448", digest: "null", ..LEAF }], 0, Stricter("has a weak or unsupported key")),
+        (&[Certificate::with("subjectAltName=DNS:localhost\ncertificatePolicies=critical,1.2.3.4")], 0, Accepted),
         (&[Certificate { key: "rsa:1024", ..LEAF }], 0, Refused("has a weak or unsupported key")),
         (&[Certificate { dates: Dates::Past, ..LEAF }], 0, EXPIRED),
         (&[Certificate { dates: Dates::Future, ..LEAF }], 0, Refused("is not valid yet")),
         (&[Certificate::with("subjectAltName=DNS:other.example.org")], 0, Refused("is for another name")),
         (&[Certificate::with("subjectAltName=DNS:localhost\nextendedKeyUsage=clientAuth")], 0, WRONG_USAGE),
         (&[Certificate::with("basicConstraints=CA:TRUE\nkeyUsage=keyCertSign")], 0, WRONG_USAGE),
-        (&[Certificate::with("1.2.3.4=critical,ASN1:NULL")], 0, Refused("has an unknown critical extension")),
+        (&[Certificate::with("1.2.3.4=critical,ASN1:NULL")], 0, Refused("has an unsupported critical extension")),
         (&[LEAF_AND_CA], 9, Refused("is not trusted")),
         (&[VERSION_1], 9, Refused("is not trusted")),
     ]);
@@ -79,6 +79,12 @@ fn keys_and_signatures_of_a_ca() {
         (&[signed("null"), Certificate { key: "ed25519", digest: "null", ..CA }], 1, Accepted),
         (&[Certificate { key: P521, ..LEAF }, CA], 1, Accepted),
         (&[signed("sha1"), ca(RSA)], 1, Refused("has a weak or unsupported signature")),
+        (&[signed("sha256 -sigopt rsa_padding_mode:pss -sigopt rsa_pss_saltlen:digest"), ca(RSA)], 1, Accepted),
+        (
+            &[signed("sha256 -sigopt rsa_padding_mode:pss -sigopt rsa_pss_saltlen:max"), ca(RSA)],
+            1,
+            Stricter("has a weak or unsupported signature"),
+        ),
         (&[signed("sha224"), CA], 1, Stricter("has a weak or unsupported signature")),
         (&[LEAF, ca("rsa:1024")], 1, Refused("is not trusted")),
     ]);
@@ -130,37 +136,77 @@ fn what_an_issuer_may_sign() {
 }
 
 fn compare(rows: &[Row<'_>]) {
-    if let Err(why) = have(&[("curl", "curl"), ("openssl", "openssl")]) {
-        return skipped("the comparison with curl", &why);
+    if lacks_tools() {
+        return;
     }
     for (chain, trusted, verdict) in rows {
         let machine = Machine::new();
         Certificate::issue_chain(&machine, chain);
-        let ca_file = machine.path(&format!("{trusted}.pem"));
         if *trusted >= chain.len() {
             CA.issue(&machine, *trusted, *trusted);
         }
-        // Before TLS 1.3, rustls cannot use these keys, and the server itself refuses to sign with a key for another usage.
-        let needs_tls13 = [P521, "rsa-pss", "ed448"].contains(&chain[0].key) || chain[0].extensions.contains("keyUsage");
+        // Before TLS 1.3, rustls cannot use an RSA-PSS key, and the server itself refuses to sign with a key for another usage.
+        let needs_tls13 = chain[0].key == "rsa-pss" || chain[0].extensions.contains("keyUsage");
         for version in ["-tls1_3", "-tls1_2"].into_iter().take(if needs_tls13 { 1 } else { 2 }) {
-            let server = Server::start(&machine, version);
-            let row = format!("{chain:?}, trusting {trusted}, {version}");
-            assert_eq!(handshake(Verifier::insecure(), server.port), Ok(()), "{row}");
-            let certificates = bruit_tls::pem_certificates(&std::fs::read_to_string(&ca_file).unwrap()).unwrap();
-            let ours = handshake(Verifier::with_system_roots(certificates), server.port);
-            let url = format!("https://localhost:{}", server.port);
-            let summary = ours.as_ref().err().map(Refusal::summary);
-            match *verdict {
-                Accepted => assert_eq!((summary, curl_accepts(&url, &ca_file)), (None, true), "{row}"),
-                Refused(why) => assert_eq!((summary, curl_accepts(&url, &ca_file)), (Some(why), false), "{row}"),
-                Stricter(why) => assert_eq!(summary, Some(why), "{row}"),
-            }
-            if let Err(refusal) = ours {
-                // The end of the text may be the current time.
-                let words: String = refusal.to_string().chars().take(40).collect();
-                assert_stderr(&machine.bruit(&["info", "--agent", &url, "--ca-file", &ca_file]), 4, &[&words]);
-            }
+            println!("{chain:?}, trusting {trusted}, {version}");
+            assert_verdict(&machine, version, &format!("{trusted}.pem"), *verdict);
         }
+    }
+}
+
+/// Each of these has a valid path, which OpenSSL does not find because it never backtracks.
+#[test]
+fn several_versions_of_one_issuer() {
+    if lacks_tools() {
+        return;
+    }
+    let machine = Machine::new();
+    let leaf = Certificate::with("subjectAltName=DNS:localhost\nauthorityKeyIdentifier=keyid,issuer:always");
+    Certificate::issue_chain(&machine, &[LEAF, CA, CA]);
+    let current = machine.read("1.pem");
+    let root = machine.read("2.pem");
+    let expired = Certificate { dates: Dates::Past, ..CA }.sign(&machine, 1, 2);
+    let self_signed = CA.sign(&machine, 1, 1);
+    let renewed = CA.sign(&machine, 1, 2);
+    let check = |sent: &[&str], trusted: &[&str], verdict| {
+        machine.write("sent.pem", sent.concat());
+        machine.write("trusted.pem", trusted.concat());
+        assert_verdict(&machine, "-tls1_3", "trusted.pem", verdict);
+    };
+    check(&[&expired, &current], &[&root], Accepted);
+    check(&[], &[&expired, &current], Accepted);
+    check(&[&current], &[&root, &expired], EXPIRED);
+    check(&[&current, &self_signed], &[&root], Accepted);
+    check(&[&self_signed, &current], &[&root], Refused("is not trusted"));
+    // This certificate names the serial number of `renewed`.
+    leaf.sign(&machine, 0, 1);
+    check(&[&renewed], &[&root], Accepted);
+    check(&[&current], &[&root], Refused("is not trusted"));
+}
+
+fn lacks_tools() -> bool {
+    have(&[("curl", "curl"), ("openssl", "openssl")]).inspect_err(|why| skipped("the comparison with curl", why)).is_err()
+}
+
+/// Serves the machine's chain, and connects without verification, with it, with curl and with the command.
+#[track_caller]
+fn assert_verdict(machine: &Machine, version: &str, ca_file: &str, verdict: Verdict) {
+    let server = Server::start(machine, version);
+    assert_eq!(handshake(Verifier::insecure(), server.port), Ok(()));
+    let certificates = bruit_tls::pem_certificates(&machine.read(ca_file)).unwrap();
+    let ours = handshake(Verifier::with_system_roots(certificates), server.port);
+    let summary = ours.as_ref().err().map(Refusal::summary);
+    let url = format!("https://localhost:{}", server.port);
+    let ca_file = machine.path(ca_file);
+    match verdict {
+        Accepted => assert_eq!((summary, curl_accepts(&url, &ca_file)), (None, true)),
+        Refused(why) => assert_eq!((summary, curl_accepts(&url, &ca_file)), (Some(why), false)),
+        Stricter(why) => assert_eq!(summary, Some(why)),
+    }
+    if let Err(refusal) = ours {
+        // The end of the text may be the current time.
+        let words: String = refusal.to_string().chars().take(40).collect();
+        assert_stderr(&machine.bruit(&["info", "--agent", &url, "--ca-file", &ca_file]), 4, &[&words]);
     }
 }
 
