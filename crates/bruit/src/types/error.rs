@@ -227,7 +227,7 @@ pub enum CallError {
     #[error("{0} requires full membership, but this node uses partial membership")]
     Partial(&'static str),
     /// The call concerns all members, but the node has not found its cluster or is cut off from it.
-    #[error("this node is not in contact with its cluster: {0}")]
+    #[error("this node is not in contact with its cluster: {wait}{hint}", wait = .0, hint = other_causes(*.0))]
     NoCluster(bruit_stacks::lifecycle::Wait),
     /// The membership protocol rejected the call.
     #[error(transparent)]
@@ -327,6 +327,14 @@ pub enum CallError {
     /// The node has stopped.
     #[error(transparent)]
     Stopped(#[from] Stopped),
+}
+
+/// A seed that rejects a node looks the same to its lifecycle as one that is down.
+fn other_causes(wait: bruit_stacks::lifecycle::Wait) -> &'static str {
+    match wait {
+        bruit_stacks::lifecycle::Wait::Seeds => ", has another key or label, or knows another node of this name; see the log",
+        _ => "",
+    }
 }
 
 #[cfg(test)]
