@@ -40,7 +40,8 @@ fn partial_membership_and_ring_campaigns_pass() {
 #[test]
 #[ignore = "part of the full campaign"]
 fn regression_seeds_pass() {
-    let seeds = "1293 10316 10947 12151 12184 12437 12908 14200 14285 12105753 13010432 13117679 13216190 13219705 363173077";
+    let seeds = "1293 10316 10947 12151 12184 12437 12908 14200 14285 12105753 13010432 13117679 13216190 13219705 363173077 \
+                 363173635 363175141 363175170 4144530319";
     for seed in seeds.split(' ') {
         bruit(&["lab", "check", "--seeds", "1", "--seed", seed]);
     }

@@ -19,6 +19,9 @@ const BATCH_HEADER_SIZE: usize = 1 + 1 + 7 + 1 + 2;
 /// The number of deltas above which an exchange with a neighbour in the tree continues in batches. Fewer usually fit into a
 /// packet.
 const MAX_DIRECT_DELTAS: usize = 16;
+/// How often a neighbour is sent the same missing state in batches. Each batch causes another check, which would never end on a
+/// path that drops full packets.
+const MAX_REPAIR_ATTEMPTS: u32 = 4;
 
 /// The sending side of a link.
 #[derive(Debug, Default)]
@@ -27,11 +30,23 @@ pub(super) struct Link {
     queue: BTreeMap<PeerId, u64>,
     /// Whether anything was sent since the last check.
     is_unchecked: bool,
+    /// The number of deltas that the neighbour last lacked, and the sum of the versions that it had.
+    lacked: (usize, u64),
+    /// The number of consecutive exchanges with that result.
+    repair_attempts: u32,
 }
 
 impl Link {
     pub(super) fn unchecked() -> Link {
         Link { is_unchecked: true, ..Link::default() }
+    }
+
+    /// Records what the neighbour lacks, and returns whether batches may still supply it.
+    fn admit_repair(&mut self, to_send: &[(PeerId, u64)]) -> bool {
+        let lacked = (to_send.len(), to_send.iter().map(|(_, above)| *above).fold(0, u64::wrapping_add));
+        self.repair_attempts = if lacked == self.lacked { self.repair_attempts.saturating_add(1) } else { 1 };
+        self.lacked = lacked;
+        self.repair_attempts <= MAX_REPAIR_ATTEMPTS
     }
 
     fn enqueue(&mut self, node: PeerId, above: u64) {
@@ -60,6 +75,7 @@ impl<S: Spread> State<S> {
     pub(crate) fn batch_if_linked(&mut self, cx: &mut Context<'_, Self>, peer: Option<PeerId>, to_send: &mut Vec<(PeerId, u64)>) {
         if to_send.len() > MAX_DIRECT_DELTAS
             && let Some(link) = peer.and_then(|peer| self.tree.links.get_mut(&peer))
+            && link.admit_repair(to_send)
         {
             to_send.drain(..).for_each(|(node, above)| link.enqueue(node, above));
             self.flush_soon(cx);
