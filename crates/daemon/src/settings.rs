@@ -28,7 +28,7 @@ pub(crate) use guard::{Running, is_loopback};
 pub(crate) use read::log_filter;
 pub use secrets::{TOKEN_PREFIX, redact};
 pub(crate) use setting::{Setting, Shape, Tables};
-pub(crate) use startable::unwritable;
+pub(crate) use startable::unusable_socket;
 pub(crate) use table::{ENCRYPT_MODES, MEMBERSHIPS, PROFILES, SETTINGS, word};
 pub use text::read_text;
 pub(crate) use value::{normalize_number, parse_duration};

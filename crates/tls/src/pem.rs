@@ -10,8 +10,9 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 /// Returns the reason if the file is malformed or has no certificate.
 pub fn pem_certificates(text: &str) -> Result<Vec<CertificateDer<'static>>, &'static str> {
     match CertificateDer::pem_slice_iter(normalize(text).as_bytes()).collect::<Result<Vec<_>, _>>() {
-        Ok(all) if all.is_empty() && text.contains("BEGIN TRUSTED CERTIFICATE") => {
-            Err("it has only a `BEGIN TRUSTED CERTIFICATE` section: convert it with `openssl x509 -in FILE`")
+        // Such a section may reject a certificate, so it must not be skipped.
+        Ok(_) if text.contains("-----BEGIN TRUSTED CERTIFICATE") => {
+            Err("`BEGIN TRUSTED CERTIFICATE` sections are not supported: convert each with `openssl x509 -in FILE`")
         }
         Ok(all) if all.is_empty() => Err("it has no `BEGIN CERTIFICATE` section: give a PEM file"),
         Ok(all) if all.iter().any(|certificate| validity(certificate).is_none()) => Err("a certificate in it is malformed"),

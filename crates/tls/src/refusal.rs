@@ -13,6 +13,9 @@ pub enum Refusal {
     /// No chain leads to a trusted certificate.
     #[error("no trusted CA has issued it")]
     UnknownIssuer,
+    /// The chain is longer than can be verified.
+    #[error("none of its first seven issuers is trusted")]
+    TooLong,
     /// A certificate of the chain has expired.
     #[error("it or one of its issuers expired at {}, and this machine's time is {}", date(.not_after), date(.now))]
     Expired {
@@ -56,7 +59,7 @@ pub enum Refusal {
     #[error("the keyUsage or extendedKeyUsage of it or an issuer does not allow a TLS server")]
     WrongUsage,
     /// An issuer was not allowed to issue it.
-    #[error("it violates the name constraints or the path length of an issuer")]
+    #[error("it violates the path length or name constraints of an issuer, or those concern more than host names and addresses")]
     Constraint,
     /// The algorithm of a signature in the chain is weak or rare.
     #[error("its chain has a signature with a hash other than SHA-256, SHA-384 or SHA-512, or by an unusual key")]
@@ -93,6 +96,7 @@ impl Refusal {
     pub fn summary(&self) -> &'static str {
         match self {
             Refusal::UnknownIssuer => "is not trusted",
+            Refusal::TooLong => "has too many intermediates",
             Refusal::Expired { .. } => "has expired",
             Refusal::NotYetValid { .. } => "is not valid yet",
             Refusal::WrongName { .. } => "is for another name",

@@ -64,7 +64,7 @@ impl Store {
             (true, true) => {}
             // A pinned certificate needs no issuer, but those that are present must be current.
             (true, false) => {
-                let root = path.roots.first().map(|(root, _)| root);
+                let root = path.root.as_ref().map(|(root, _)| root);
                 path.intermediates.iter().chain(root).try_for_each(|issuer| issuer.check_dates(chain.now))?;
             }
             (false, true) => return Err(if path.verify(chain).is_ok() { Refusal::SameSubject } else { Refusal::UnknownIssuer }),
@@ -74,8 +74,8 @@ impl Store {
         Ok(if is_pinned { Trust::Pinned } else { Trust::Issued })
     }
 
-    /// Follows the issuers as OpenSSL does, without backtracking: a trusted one ends the path, and otherwise the first current
-    /// one that the peer has sent continues it.
+    /// Follows the issuers as OpenSSL does, without backtracking: a trusted one ends the path, and otherwise one that the peer
+    /// has sent continues it. Among several, the first that is current counts.
     fn build_path<'a>(&'a self, chain: Chain<'a>) -> Result<Path<'a>, Refusal> {
         let end_entity = Certificate::parse(chain.end_entity)?;
         let is_outdated = |certificate: &Certificate<'_>| certificate.check_dates(chain.now).is_err();
@@ -84,11 +84,10 @@ impl Store {
         let mut intermediates = Vec::new();
         loop {
             let last = intermediates.last().unwrap_or(&end_entity);
-            let mut roots = self.issuers_of(last);
-            let is_complete = !roots.is_empty() || last.is_self_issued() || intermediates.len() == MAX_INTERMEDIATES;
+            let root = self.issuers_of(last).into_iter().min_by_key(|(root, _)| is_outdated(root));
+            let is_complete = root.is_some() || last.is_self_issued() || intermediates.len() == MAX_INTERMEDIATES;
             let Some(next) = sent.iter().position(|issuer| last.names_issuer(issuer)).filter(|_| !is_complete) else {
-                roots.sort_by_key(|(root, _)| is_outdated(root));
-                return Ok(Path { intermediates, roots });
+                return Ok(Path { intermediates, root });
             };
             intermediates.push(sent.remove(next));
         }
@@ -106,31 +105,22 @@ impl Store {
 /// The issuers of a peer's certificate, by their names.
 struct Path<'a> {
     intermediates: Vec<Certificate<'a>>,
-    /// The trusted certificates that may have issued the last of them, with current ones first.
-    roots: Vec<(Certificate<'a>, &'a TrustAnchor<'static>)>,
+    /// The trusted certificate that the last of them names.
+    root: Option<(Certificate<'a>, &'a TrustAnchor<'static>)>,
 }
 
 impl Path<'_> {
     fn verify(&self, chain: Chain<'_>) -> Result<(), Refusal> {
+        let Some((root, anchor)) = &self.root else {
+            return Err(if self.intermediates.len() == MAX_INTERMEDIATES { Refusal::TooLong } else { Refusal::UnknownIssuer });
+        };
+        for (below, issuer) in self.intermediates.iter().chain([root]).enumerate() {
+            issuer.check_issuer(below, chain.usage, chain.now)?;
+        }
         let intermediates: Vec<_> = self.intermediates.iter().map(Certificate::der).collect();
         let usage = if chain.usage == Usage::Server { KeyUsage::server_auth() } else { KeyUsage::client_auth() };
-        let verify_with = |root: &Certificate<'_>, anchor| {
-            for (below, issuer) in self.intermediates.iter().chain([root]).enumerate() {
-                issuer.check_issuer(below, chain.usage, chain.now)?;
-            }
-            let end_entity = EndEntityCert::try_from(chain.end_entity)?;
-            end_entity.verify_for_usage(
-                &ALGORITHMS,
-                std::slice::from_ref(anchor),
-                &intermediates,
-                chain.now,
-                usage,
-                None,
-                None,
-            )?;
-            Ok(())
-        };
-        let results = self.roots.iter().map(|(root, anchor)| verify_with(root, *anchor));
-        results.reduce(|first, next| if next.is_ok() { next } else { first }).unwrap_or(Err(Refusal::UnknownIssuer))
+        let end_entity = EndEntityCert::try_from(chain.end_entity)?;
+        end_entity.verify_for_usage(&ALGORITHMS, std::slice::from_ref(*anchor), &intermediates, chain.now, usage, None, None)?;
+        Ok(())
     }
 }

@@ -115,7 +115,8 @@ impl Socket {
         let status = response.status();
         if !status.is_success() {
             let body = Limited::new(response.into_body(), MAX_EVENT_BYTES).collect().await.map(|body| body.to_bytes());
-            let value = body.ok().and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or(Value::Null);
+            let value = body.ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
+            let value = value.ok_or_else(|| foreign_response(&endpoint, status.as_u16()))?;
             let reply = connection.unless_token_replaced(Reply { status: status.as_u16(), value })?;
             return Err(super::error_response(&reply));
         }
@@ -156,8 +157,7 @@ impl Connection {
             let status = response.status().as_u16();
             let body = Limited::new(response.into_body(), MAX_RESPONSE_BYTES).collect().await;
             let bytes = body.map_err(|e| broken(&endpoint, &e))?.to_bytes();
-            let why = || format!("the response (HTTP {status}) is not an agent's; if this is a proxy, check that the agent runs");
-            let value = serde_json::from_slice(&bytes).map_err(|_| broken(&endpoint, &why()))?;
+            let value = serde_json::from_slice(&bytes).map_err(|_| foreign_response(&endpoint, status))?;
             self.unless_token_replaced(Reply { status, value })
         };
         let limit = if request.path == HEALTH_PATH { LIVENESS_TIMEOUT } else { REQUEST_TIMEOUT };
@@ -175,8 +175,8 @@ impl Connection {
     /// Waits for a response to `/livez`, which shows that the node's task is running. The status is ignored.
     async fn check_liveness(&mut self) -> Result<(), Failure> {
         let response = self.send(&Request::get("/livez"), None).await?;
-        let is_plain_tcp = self.endpoint == self.host;
-        if is_plain_tcp && response.headers().get(header::CONNECTION).is_some_and(|value| value == "close") {
+        let is_tcp = self.endpoint.trim_start_matches("https://") == self.host;
+        if is_tcp && response.headers().get(header::CONNECTION).is_some_and(|value| value == "close") {
             let why = "the connection was closed before the request was sent; if this is the agent's --metrics address, which \
                        serves no commands, use its --http address; a proxy must allow keep-alive";
             return Err(broken(&self.endpoint, &why));
@@ -214,6 +214,11 @@ pub(super) async fn with_timeout<T>(
 ) -> Result<T, Failure> {
     let timed_out = |_| Failure::new(exit::TIMEOUT, format!("the agent at {endpoint} is not responding; {consequence}"));
     timeout(limit, response).await.map_err(timed_out)?
+}
+
+/// Returns the failure for a response that is not JSON.
+fn foreign_response(endpoint: &str, status: u16) -> Failure {
+    broken(endpoint, &format!("the response (HTTP {status}) is not an agent's; if this is a proxy, check that the agent runs"))
 }
 
 fn broken(endpoint: &str, error: &dyn std::fmt::Display) -> Failure {

@@ -180,4 +180,12 @@ fn validation_names_the_path_that_would_stop_the_agent() {
     let lock = machine.write("data/lock", "");
     let out = run_as_nobody(&["config", "validate", "--data-dir", &data, "--handler-socket", &machine.path("handlers/a.sock")]);
     assert_stderr(&out.expect("the command runs"), 0, &["would not start", &lock, "(XDG_RUNTIME_DIR)", "(handler_socket)"]);
+
+    std::fs::remove_file(lock).expect("the file is removed");
+    machine.write("data/backup.tar", "");
+    let stale = machine.path("stale.sock");
+    drop(std::os::unix::net::UnixListener::bind(&stale).expect("a socket"));
+    let out = run_as_nobody(&["config", "validate", "--data-dir", &data, "--handler-socket", &stale]).expect("the command runs");
+    assert_stderr(&out, 0, &["(handler_socket): it belongs to another user"]);
+    assert!(!crate::machine::text(&out.stderr).contains("(data_dir)"), "{out:?}");
 }

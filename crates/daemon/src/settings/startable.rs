@@ -3,7 +3,7 @@
 use super::fault::Fault;
 use super::{Settings, Values, address};
 use crate::features::FEATURES;
-use crate::socket_path;
+use crate::{control, socket_path};
 use rustix::fs::{Access, access};
 use rustix::io::Errno;
 use std::io::{self, ErrorKind};
@@ -80,7 +80,8 @@ pub(super) fn local_obstacles(settings: &Settings, values: &Values) -> Vec<Strin
     {
         obstacles.push(format!("cannot bind the port of {group} (multicast): {error}"));
     }
-    obstacles.extend(unwritable(&socket_path::folder(), "XDG_RUNTIME_DIR"));
+    let name = settings.node.clone().unwrap_or_else(crate::hostname);
+    obstacles.extend(unusable_socket(&socket_path::socket(&socket_path::folder(), &name), "XDG_RUNTIME_DIR"));
     if let Some(directory) = &settings.data_dir {
         obstacles.extend(unwritable(directory, "data_dir").or_else(|| inaccessible_file(directory)));
     }
@@ -89,17 +90,30 @@ pub(super) fn local_obstacles(settings: &Settings, values: &Values) -> Vec<Strin
 }
 
 /// Returns why this user can neither write to a directory nor create it. `setting` is what has chosen it.
-pub(crate) fn unwritable(directory: &Path, setting: &str) -> Option<String> {
+fn unwritable(directory: &Path, setting: &str) -> Option<String> {
     let existing = existing_ancestor(directory);
     let checked = if existing.is_dir() { access(existing, Access::WRITE_OK | Access::EXEC_OK) } else { Err(Errno::NOTDIR) };
     Some(format!("cannot write to {} ({setting}): {}", existing.display(), checked.err()?))
 }
 
-/// Finds a file in the data directory that this user cannot use, such as one from a run with sudo.
+/// Returns why this user cannot bind a Unix socket, even after any agent of theirs has released it.
+pub(crate) fn unusable_socket(socket: &Path, setting: &str) -> Option<String> {
+    let why = match access(socket, Access::WRITE_OK) {
+        _ if socket.as_os_str().len() > socket_path::MAX_PATH => "the path is too long",
+        _ if control::is_other_file(socket) => "it is not a socket",
+        Err(Errno::ACCESS) if socket.exists() => "it belongs to another user",
+        _ => return unwritable(socket.parent()?, setting),
+    };
+    Some(format!("cannot bind {} ({setting}): {why}", socket.display()))
+}
+
+/// Finds a file that the node needs and this user cannot open, such as one from a run with sudo. The others are replaced.
 fn inaccessible_file(directory: &Path) -> Option<String> {
-    let files = std::fs::read_dir(directory).ok()?.flatten().map(|entry| entry.path());
-    files.filter(|path| !path.ends_with("lost+found")).find_map(|path| {
-        let error = access(&path, Access::READ_OK | Access::WRITE_OK).err()?;
+    let needed = [("lock", Access::READ_OK | Access::WRITE_OK), ("table", Access::READ_OK), ("kv", Access::READ_OK)];
+    needed.into_iter().find_map(|(name, mode)| {
+        let path = directory.join(name);
+        let checked = if path.is_dir() { Err(Errno::ISDIR) } else { access(&path, mode) };
+        let error = checked.err().filter(|error| *error != Errno::NOENT)?;
         Some(format!("cannot use {} (data_dir): {error}", path.display()))
     })
 }

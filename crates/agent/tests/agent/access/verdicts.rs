@@ -178,6 +178,10 @@ fn several_versions_of_one_issuer() {
     check(&[&current], &[&root, &expired], EXPIRED);
     check(&[&current, &self_signed], &[&root], Accepted);
     check(&[&self_signed, &current], &[&root], Refused("is not trusted"));
+    let restricted = Certificate::with("basicConstraints=CA:TRUE,pathlen:0").sign(&machine, 2, 2);
+    machine.write("2.pem", &root);
+    check(&[&current], &[&root, &restricted], Accepted);
+    check(&[&current], &[&restricted, &root], Refused("violates a constraint of its issuer"));
     // This certificate names the serial number of `renewed`.
     leaf.sign(&machine, 0, 1);
     check(&[&renewed], &[&root], Accepted);

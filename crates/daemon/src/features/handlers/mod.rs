@@ -4,7 +4,7 @@ use super::Feature;
 use crate::control;
 use crate::launch::Launch;
 use crate::settings::Shape::{List, Text};
-use crate::settings::{Fault, Invalid, Setting, Settings, Values, fault, invalid, read, unwritable};
+use crate::settings::{Fault, Invalid, Setting, Settings, Values, fault, invalid, read, unusable_socket};
 use crate::socket_path::{self, MAX_PATH};
 use bruit_api::access::Scope;
 use bruit_http::Listener;
@@ -61,8 +61,9 @@ fn errors(settings: &Settings, values: &Values) -> Vec<Fault> {
 }
 
 fn local_obstacles(settings: &Settings) -> Vec<String> {
-    let directory = settings.get::<HandlerSettings>().socket.as_deref().and_then(Path::parent).map(Path::to_owned);
-    Vec::from_iter(directory.and_then(|directory| unwritable(&directory, "handler_socket")))
+    Vec::from_iter(
+        settings.get::<HandlerSettings>().socket.as_deref().and_then(|socket| unusable_socket(socket, "handler_socket")),
+    )
 }
 
 async fn listen(launch: &mut Launch) -> anyhow::Result<()> {
