@@ -53,10 +53,8 @@ assert_whole
 prints m3 'bruit kv get colour' '^blue$'
 
 step "updating the key files ends the reports"
-for machine in m1 m2; do
-    copy m1 $machine new.key
-    follow $machine docs/operations.md new.key
-done
+copy m1 m2 new.key
+for machine in m1 m2; do follow $machine docs/operations.md new.key; done
 for machine in m1 m2 m3; do await_metric $machine 'bruit_key_file_outdated 0'; done
 eventually m2 'bruit keys ls --cluster >report 2>&1; ! grep -i outdated report'
 

@@ -58,18 +58,20 @@ impl Cache {
         self.send(self.name_of(&owner), &[(key.into(), value.into())]).await
     }
 
-    /// During a change, an entry is at its current or at its planned owner.
+    /// During a change, an entry is at its current or at its planned owner. The ring may still name one that has just left.
     pub(crate) async fn get(&self, key: &str) -> Result<Option<String>> {
         let ring = self.node.ring().snapshot()?;
         let mut owners = vec![ring.route(key)?, ring.planned_route(key)?];
         owners.dedup();
+        let mut outcome = Ok(None);
         for owner in owners {
-            let answer = self.node.request(self.name_of(&owner), "get", key, REQUEST_TIMEOUT).await?;
-            if let Some(value) = serde_json::from_slice(&answer.output)? {
-                return Ok(Some(value));
+            match self.node.request(self.name_of(&owner), "get", key, REQUEST_TIMEOUT).await {
+                Ok(answer) if answer.output == b"null" => {}
+                Ok(answer) => return Ok(serde_json::from_slice(&answer.output)?),
+                Err(error) => outcome = Err(error.into()),
             }
         }
-        Ok(None)
+        outcome
     }
 
     async fn serve(self, mut requests: Handler) {
