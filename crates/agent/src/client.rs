@@ -233,7 +233,7 @@ fn request(command: &Client) -> Result<Result<Request, Failure>> {
         Client::State(state) => state_request(state),
         Client::Aggregate(command) => aggregate::request(command),
         Client::Ring(command) => ring::request(command),
-        Client::Service(command) => service::request(command),
+        Client::Service(command) => return Ok(service::request(command)),
         Client::Log { filter: None } => get("/v1/log"),
         Client::Log { filter: Some(filter) } => Request::with_body("PUT", "/v1/log", &NewLogFilter { filter: filter.clone() }),
         Client::Join { addresses } => Request::with_body("POST", "/v1/join", &Join { addresses: addresses.clone() }),
@@ -340,7 +340,7 @@ fn exit_code(command: &Client, body: &Value) -> Result<u8, Failure> {
             SentEvent { met: Some(false), .. } => exit::PARTIAL,
             _ => 0,
         },
-        Client::Service(ServiceCommand::Ls { name: Some(_) }) if decode::<Instances>(body)?.instances.is_empty() => {
+        Client::Service(ServiceCommand::Ls { name: Some(_), .. }) if decode::<Instances>(body)?.instances.is_empty() => {
             exit::NOT_FOUND
         }
         Client::Reachability if !decode::<Reachability>(body)?.silent.is_empty() => exit::PARTIAL,

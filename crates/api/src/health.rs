@@ -88,6 +88,9 @@ checks! {
     /// The first check of each service has ended since the start. Only on agents that have services.
     #[serde(skip_serializing_if = "Option::is_none")]
     Services => services: Option<bool>,
+    /// No member is too old to list all instances. Only while the cluster has instances.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    Compatible => compatible: Option<bool>,
     /// The key-value store uses less than 90 % of its limit.
     Space => space: bool,
     /// The data directory can be written.

@@ -2,8 +2,10 @@
 
 #[cfg(test)]
 use crate::openapi::Operation;
-use serde::{Deserialize, Serialize};
+use serde::de::Error;
+use serde::{Deserialize, Deserializer, Serialize};
 use std::collections::BTreeMap;
+use std::fmt;
 
 keywords! {
     /// The status that an instance's agent has published for it.
@@ -48,11 +50,11 @@ pub struct Instances {
     pub name: Option<String>,
     /// Whether the agent has lost all its peers, and answers from its last list.
     pub stale: bool,
-    /// The instances, sorted by service and node.
+    /// The instances, sorted by service, node and id.
     pub instances: Vec<Instance>,
 }
 
-/// A service on one node.
+/// An instance of a service.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
@@ -61,12 +63,24 @@ pub struct Instance {
     pub service: String,
     /// The name of the node.
     pub node: String,
-    /// The IP address that the node advertises.
+    /// The id of the instance, which is unique on its node.
+    pub id: String,
+    /// The instance's own IP address or host name, or else the first address that the node advertises.
     pub address: String,
+    /// The IP addresses of the instance: at most one of each family, and none if it has a host name.
+    pub addresses: Vec<String>,
     /// The port of the instance.
     pub port: u16,
-    /// The tags of the instance.
+    /// The instance's share of the requests, relative to those of the others.
+    pub weight: u16,
+    /// The tags of the instance. A plain word has an empty value.
     pub tags: BTreeMap<String, String>,
+    /// The metadata of the instance.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub meta: BTreeMap<String, String>,
+    /// The tag `zone` of the node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub zone: Option<String>,
     /// The status that the node last published.
     pub status: InstanceStatus,
     /// Whether the status is `passing` and the node is alive or suspect.
@@ -77,6 +91,15 @@ pub struct Instance {
 }
 
 impl Instance {
+    /// Fills in the fields that agents of release 0.2.0 omit.
+    #[must_use]
+    pub fn completed(self) -> Instance {
+        if !self.id.is_empty() {
+            return self;
+        }
+        Instance { id: self.service.clone(), addresses: vec![self.address.clone()], weight: 1, ..self }
+    }
+
     /// Returns `address:port`, with an IPv6 address in brackets.
     pub fn endpoint(&self) -> String {
         let Instance { address, port, .. } = self;
@@ -91,18 +114,42 @@ impl Instance {
 pub struct InstanceQuery {
     /// List only the healthy instances (true), or only the others (false).
     pub healthy: Option<bool>,
+    /// List only the instances with this tag: a plain word, or `key=value`. Can be repeated, and all must match.
+    pub tag: Vec<String>,
+    /// List only the instances in the agent's zone, as long as one of them is healthy.
+    pub prefer_zone: bool,
 }
 
-/// A service to register, with at most one check. Without a check, the instance is always passing.
+/// An instance to register. Without a check, it is always passing. The fields from `check_http` on describe one check, as an entry
+/// of `checks` does.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Registration {
     /// The port on which the instance listens.
     pub port: u16,
-    /// The tags of the instance.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    /// The id of the instance. The default is the name of the service. An instance with the same id is replaced.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub id: Option<String>,
+    /// The IP address or host name of the instance. By default, it has the addresses of the node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub address: Option<String>,
+    /// The instance's share of the requests, relative to those of the others. The default is 1.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub weight: Option<u16>,
+    /// The tags of the instance. A plain word has an empty value. A list of words and `key=value` is accepted too.
+    #[serde(default, deserialize_with = "tags", skip_serializing_if = "BTreeMap::is_empty")]
+    #[cfg_attr(test, schemars(with = "GivenTags"))]
     pub tags: BTreeMap<String, String>,
+    /// The metadata of the instance, which clients can read but not select by.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub meta: BTreeMap<String, String>,
+    /// How long the instance may fail before the agent removes it. By default, it stays.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub remove_after_ms: Option<u64>,
+    /// The checks of the instance, which must all pass. There are at most four.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub checks: Vec<Check>,
     /// An http or https URL on this node that must answer a GET with a 2xx status.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub check_http: Option<String>,
@@ -127,6 +174,180 @@ pub struct Registration {
     /// Whether an https check accepts any certificate.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub tls_skip_verify: bool,
+    /// The name that an https check sends, and expects in the certificate. The default is the host of the URL.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tls_server_name: Option<String>,
+    /// The method of an HTTP check. The default is GET.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub method: Option<String>,
+    /// The headers of an HTTP check. They never leave the agent otherwise.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub headers: BTreeMap<String, Secret>,
+}
+
+impl Registration {
+    /// Returns the check that the fields from `check_http` on describe, followed by `checks`.
+    pub fn all_checks(&self) -> Vec<Check> {
+        let first = Check {
+            http: self.check_http.clone(),
+            tcp: self.check_tcp.clone(),
+            ttl_ms: self.check_ttl_ms,
+            interval_ms: self.interval_ms,
+            timeout_ms: self.timeout_ms,
+            success_threshold: self.success_threshold,
+            failure_threshold: self.failure_threshold,
+            tls_skip_verify: self.tls_skip_verify,
+            tls_server_name: self.tls_server_name.clone(),
+            method: self.method.clone(),
+            headers: self.headers.clone(),
+            ..Check::default()
+        };
+        Some(first).filter(|first| *first != Check::default()).into_iter().chain(self.checks.clone()).collect()
+    }
+
+    /// Sets the fields from `check_http` on, which agents of release 0.2.0 understand. They have no `id` or `initially_passing`.
+    #[must_use]
+    pub fn with_first_check(self, check: Check) -> Registration {
+        Registration {
+            check_http: check.http,
+            check_tcp: check.tcp,
+            check_ttl_ms: check.ttl_ms,
+            interval_ms: check.interval_ms,
+            timeout_ms: check.timeout_ms,
+            success_threshold: check.success_threshold,
+            failure_threshold: check.failure_threshold,
+            tls_skip_verify: check.tls_skip_verify,
+            tls_server_name: check.tls_server_name,
+            method: check.method,
+            headers: check.headers,
+            ..self
+        }
+    }
+}
+
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(untagged, expecting = "tags must be an object of strings, or a list of strings")]
+enum GivenTags {
+    Object(BTreeMap<String, String>),
+    List(Vec<String>),
+}
+
+fn tags<'de, D: Deserializer<'de>>(deserializer: D) -> Result<BTreeMap<String, String>, D::Error> {
+    match GivenTags::deserialize(deserializer)? {
+        GivenTags::Object(tags) => Ok(tags),
+        GivenTags::List(words) => parse_tags(&words).map_err(D::Error::custom),
+    }
+}
+
+/// Parses tags that are plain words or `key=value`.
+///
+/// # Errors
+/// Fails if a key has two different values.
+pub fn parse_tags(words: &[String]) -> Result<BTreeMap<String, String>, String> {
+    let mut tags = BTreeMap::new();
+    for word in words {
+        let (key, value) = word.split_once('=').unwrap_or((word, ""));
+        if tags.insert(key.to_owned(), value.to_owned()).is_some_and(|other| other != value) {
+            return Err(format!("the tag {key:?} is given with two values, but an instance has one for each key"));
+        }
+    }
+    Ok(tags)
+}
+
+/// Returns a tag as [`parse_tags`] reads it.
+pub fn format_tag(key: &str, value: &str) -> String {
+    if value.is_empty() { key.into() } else { format!("{key}={value}") }
+}
+
+/// Text that may hold a credential, and that `Debug` therefore hides.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(transparent)]
+pub struct Secret(pub String);
+
+impl fmt::Debug for Secret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("<hidden>")
+    }
+}
+
+/// A health check. It has exactly one of `http`, `tcp` and `ttl_ms`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct Check {
+    /// The name by which a report selects this check.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub id: Option<String>,
+    /// An http or https URL that must answer with a 2xx status.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub http: Option<String>,
+    /// A `host:port` that must accept a connection.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tcp: Option<String>,
+    /// How long the check passes after each request to `pass`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ttl_ms: Option<u64>,
+    /// The time from the start of one HTTP or TCP check to the next. The default is 2000.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub interval_ms: Option<u64>,
+    /// The time limit of an HTTP or TCP check. The default is 2000.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub timeout_ms: Option<u64>,
+    /// The number of consecutive passes after which a check that has failed passes again. The default is 2.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub success_threshold: Option<u32>,
+    /// The number of consecutive failures after which a passing check fails. The default is 2.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failure_threshold: Option<u32>,
+    /// Whether an https check accepts any certificate.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub tls_skip_verify: bool,
+    /// The name that an https check sends, and expects in the certificate. The default is the host of the URL.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tls_server_name: Option<String>,
+    /// The method of an HTTP check. The default is GET.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub method: Option<String>,
+    /// The headers of an HTTP check. They never leave the agent otherwise.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub headers: BTreeMap<String, Secret>,
+    /// Whether a new check passes until its first result, or for one TTL.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub initially_passing: bool,
+}
+
+impl Check {
+    /// Returns whether this is an HTTP check that uses TLS.
+    pub fn is_https(&self) -> bool {
+        self.http
+            .as_ref()
+            .and_then(|url| url.trim().split_once("://"))
+            .is_some_and(|(scheme, _)| scheme.eq_ignore_ascii_case("https"))
+    }
+}
+
+/// The query of the routes that report the result of a TTL check.
+#[derive(Debug, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct ReportQuery {
+    /// The id of the check. By default, the report applies to all TTL checks of the instance.
+    pub check: Option<String>,
+}
+
+/// Whether all instances of this agent are out of service.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct NodeDrain {
+    /// Whether the node is drained. That also applies to instances that are registered later.
+    pub draining: bool,
+    /// The number of instances on this agent.
+    pub instances: usize,
+    /// Whether the agent has a data directory, so that the drain survives a restart.
+    pub persistent: bool,
 }
 
 /// A report that a service with a TTL check has failed.
@@ -139,13 +360,19 @@ pub struct FailureReport {
     pub reason: Option<String>,
 }
 
-/// A service of this agent.
+/// An instance of this agent.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct LocalService {
     /// The name of the service.
     pub name: String,
+    /// The id of the instance.
+    pub id: String,
+    /// Whether the request has replaced an instance with the same id.
+    pub replaced: bool,
+    /// Whether the whole node is drained.
+    pub node_draining: bool,
     /// The port of the instance.
     pub port: u16,
     /// The status of the instance.
@@ -157,15 +384,13 @@ pub struct LocalService {
     pub persistent: bool,
 }
 
-/// The query of `/v1/sd/prometheus`.
+/// What `/v1/sd/prometheus` takes in addition to an [`InstanceQuery`].
 #[derive(Debug, Default, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct TargetQuery {
     /// List only the instances of this service.
     pub service: Option<String>,
-    /// List only the healthy instances (true), or only the others (false).
-    pub healthy: Option<bool>,
 }
 
 /// One instance, in the format of Prometheus's HTTP service discovery.
@@ -187,12 +412,12 @@ pub(crate) fn operations() -> Vec<Operation> {
             .summary(summary)
             .problem(503, "The agent has not synced with the cluster (`not-synced`).")
     };
-    let named = |operation: Operation| operation.path("name", "The name of the service: a DNS label, in any case.");
+    let named = |operation: Operation| operation.path("name", "The name of the service, in any case.");
+    let write = |method, path, summary| Operation::new(method, path).scope("write:services").summary(summary);
     let change = |method, path, summary| {
-        named(Operation::new(method, path))
-            .scope("write:services")
-            .summary(summary)
-            .json::<LocalService>("The service on this agent.")
+        write(method, path, summary)
+            .path("name", "The id of the instance, which by default is the name of its service.")
+            .json::<LocalService>("The instance on this agent.")
     };
     vec![
         read("/v1/services", "List the services of the cluster.").json::<Services>("The services."),
@@ -200,18 +425,23 @@ pub(crate) fn operations() -> Vec<Operation> {
             .query::<InstanceQuery>()
             .json::<Instances>("The instances."),
         read("/v1/instances", "List the instances of all services.").query::<InstanceQuery>().json::<Instances>("The instances."),
-        read("/v1/sd/prometheus", "List the instances for `http_sd_configs` in Prometheus.").query::<TargetQuery>().json::<Vec<
-            TargetGroup,
-        >>(
-            "One group for each instance.",
-        ),
-        change("put", "/v1/services/{name}", "Register a service on this agent, or replace its registration.")
-            .body::<Registration>(),
-        change("delete", "/v1/services/{name}", "Remove a service from this agent."),
-        change("post", "/v1/services/{name}/drain", "Take this agent's instance out of service."),
-        change("post", "/v1/services/{name}/resume", "End the drain of this agent's instance."),
-        change("post", "/v1/services/{name}/pass", "Report that a service with a TTL check works."),
-        change("post", "/v1/services/{name}/fail", "Report that a service with a TTL check has failed.")
+        read("/v1/sd/prometheus", "List the instances for `http_sd_configs` in Prometheus.")
+            .query::<TargetQuery>()
+            .query::<InstanceQuery>()
+            .json::<Vec<TargetGroup>>("One group for each instance."),
+        named(write("put", "/v1/services/{name}", "Register an instance on this agent, or replace the one with its id."))
+            .body::<Registration>()
+            .json::<LocalService>("The instance on this agent."),
+        change("delete", "/v1/services/{name}", "Remove an instance from this agent."),
+        change("post", "/v1/services/{name}/drain", "Take an instance of this agent out of service."),
+        change("post", "/v1/services/{name}/resume", "End the drain of an instance of this agent."),
+        change("post", "/v1/services/{name}/pass", "Report that an instance with a TTL check works.").query::<ReportQuery>(),
+        change("post", "/v1/services/{name}/fail", "Report that an instance with a TTL check has failed.")
+            .query::<ReportQuery>()
             .optional_body::<FailureReport>(),
+        write("post", "/v1/instances/drain", "Take all instances of this agent out of service, including later ones.")
+            .json::<NodeDrain>("The state of the node."),
+        write("post", "/v1/instances/resume", "End the drain of the node. Instances that were drained one by one stay so.")
+            .json::<NodeDrain>("The state of the node."),
     ]
 }

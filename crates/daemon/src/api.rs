@@ -18,20 +18,24 @@ use std::sync::Arc;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
+pub(crate) use gate::await_start;
 pub use parameters::refuse_undeclared_parameters;
 
-/// The state of the `--http` listener. Clones share it.
+/// The state of the TCP listeners that serve an API. Clones share it.
 #[derive(Clone, Default)]
 pub(crate) struct Http {
     /// The bound address, if `http` is set.
     pub(crate) address: Option<SocketAddr>,
+    /// Whether there is such a listener.
+    pub(crate) is_listening: bool,
     pub(crate) access: Arc<AccessControl>,
     pub(crate) certificate: watch::Sender<Option<Certificate>>,
 }
 
 impl Http {
     /// Returns a listener that serves TLS if there is a certificate.
-    pub(crate) fn listener(&self, socket: TcpListener) -> Listener {
+    pub(crate) fn listener(&mut self, socket: TcpListener) -> Listener {
+        self.is_listening = true;
         Listener::Tls(socket, self.certificate.subscribe())
     }
 }

@@ -5,6 +5,7 @@
 
 mod access;
 mod aggregate;
+mod consul;
 mod dns;
 mod encryption;
 mod events;
@@ -43,6 +44,7 @@ use std::sync::Arc;
 pub(crate) mod exports {
     pub use super::access::tokens::token_table;
     pub use super::aggregate::function as aggregate_fn;
+    pub use super::consul::routes as consul_routes;
     pub use super::events::Dissemination;
     pub use super::kv::change as kv;
 }
@@ -66,6 +68,7 @@ pub(crate) const FEATURES: &[Feature] = &[
     service::FEATURE,
     network::FEATURE,
     dns::FEATURE,
+    consul::FEATURE,
     http::FEATURE,
     handlers::FEATURE,
     storage::FEATURE,

@@ -5,8 +5,10 @@ use crate::control::SocketFile;
 use crate::settings::Settings;
 use crate::type_map::TypeMap;
 use anyhow::{Context, Result};
-use bruit_http::{Listener, Server};
+use axum::Router;
+use bruit_http::{ConnectionLimit, Listener, Server};
 use std::net::SocketAddr;
+use std::sync::Arc;
 use tokio::net::TcpListener;
 
 /// An agent that is starting.
@@ -20,10 +22,19 @@ pub(crate) struct Launch {
     pub(crate) http_addresses: Vec<SocketAddr>,
     /// The sockets on which the API is served, until their servers start.
     pub(crate) api_listeners: Vec<Listener>,
+    /// The APIs with routes of their own, until their servers start.
+    pub(crate) other_apis: Vec<Api>,
     /// The files of the Unix sockets.
     pub(crate) socket_files: Vec<SocketFile>,
     /// The HTTP servers, which are stopped gracefully when the agent exits.
     pub(crate) servers: Vec<Server>,
+}
+
+/// An API to serve once all features are prepared, and with them the certificate and the tokens.
+pub(crate) struct Api {
+    pub(crate) listener: Listener,
+    pub(crate) limit: Arc<ConnectionLimit>,
+    pub(crate) router: Router,
 }
 
 impl Launch {

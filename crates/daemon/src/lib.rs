@@ -34,7 +34,7 @@ use bruit::{Node, StartError, Starting, lifecycle};
 use bruit_http::{ConnectionLimit, Listener, SHUTDOWN_GRACE_PERIOD, Server, connections};
 use features::FEATURES;
 use futures_util::future::join_all;
-use launch::{Launch, Permanent, bind_http};
+use launch::{Api, Launch, Permanent, bind_http};
 use monitoring::Monitoring;
 use sd_notify::NotifyState;
 use settings::{AgentOptions, Fault, Faults, Loaded, PORT};
@@ -171,8 +171,9 @@ async fn open(mut launch: Launch) -> Result<(Starting, Listening)> {
     launch.api_listeners.push(Listener::Unix(control, socket.clone()));
     launch.api_listeners.extend(http.map(|socket| launch.http.listener(socket)));
     let (router, routes) = startup::router(&launch.http.access);
-    for listener in std::mem::take(&mut launch.api_listeners) {
-        launch.servers.push(Server::start(listener, Arc::clone(&limit), router.clone(), SHUTDOWN_GRACE_PERIOD));
+    let own = launch.api_listeners.drain(..).map(|listener| Api { listener, limit: Arc::clone(&limit), router: router.clone() });
+    for Api { listener, limit, router } in own.chain(launch.other_apis.drain(..)) {
+        launch.servers.push(Server::start(listener, limit, router, SHUTDOWN_GRACE_PERIOD));
     }
     Ok((node, Listening { launch, socket, monitoring: metrics.map(Monitoring::start), routes }))
 }

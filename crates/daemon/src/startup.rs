@@ -17,11 +17,11 @@ use tokio::time::timeout;
 use tower_service::Service;
 
 /// How long a request waits for the agent to start. Clients give up after 65 s.
-const REQUEST_WAIT: Duration = Duration::from_secs(30);
+pub(crate) const REQUEST_WAIT: Duration = Duration::from_secs(30);
 /// How long a health check waits: enough for a small data directory, and less than the 1 s timeout of a Kubernetes probe.
 pub(super) const PROBE_WAIT: Duration = Duration::from_millis(250);
 
-const LOADING: &str = "the agent is starting and has not loaded its data directory yet; try again";
+pub(crate) const LOADING: &str = "the agent is starting and has not loaded its data directory yet; try again";
 
 /// The agent's routes, once it has started.
 type Started = watch::Receiver<Option<Router>>;

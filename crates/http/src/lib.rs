@@ -22,7 +22,7 @@ pub use descriptors::{connections, raise_descriptors};
 pub use extract::{Body, Path, Query, body_bytes, body_json};
 pub use files::Files;
 pub use problem::{JsonResult, Problem, abridge};
-pub use router::{MAX_BODY, Routes, guarded, router};
+pub use router::{MAX_BODY, Routes, guarded, restricted, router};
 pub use server::{Listener, SHUTDOWN_GRACE_PERIOD, Server};
 pub use tls::{BadCertificate, Certificate, Intermediate};
 pub use token::{Token, TokenHash};

@@ -30,15 +30,19 @@ pub fn router<S: Clone + Send + Sync + 'static>(routes: Routes<S>, state: S) -> 
 
 /// Adds the common middleware to `router`: access control, a body size limit and a response timeout.
 pub fn guarded(router: Router) -> Router {
-    router
+    let router = router
         .fallback(|| async { Problem::new(StatusCode::NOT_FOUND, ProblemCode::NoSuchRoute, "no route matches this path") })
         .method_not_allowed_fallback(|| async {
             Problem::new(StatusCode::METHOD_NOT_ALLOWED, ProblemCode::WrongMethod, "method not allowed for this path")
         })
-        .layer(DefaultBodyLimit::max(MAX_BODY))
         .layer(from_fn(enforce_timeout))
-        .layer(map_response(disable_proxy_buffering))
-        .layer(from_fn(check_access))
+        .layer(map_response(disable_proxy_buffering));
+    restricted(router)
+}
+
+/// Adds only the access control and the body size limit of [`guarded`], for routes whose responses may take long.
+pub fn restricted(router: Router) -> Router {
+    router.layer(DefaultBodyLimit::max(MAX_BODY)).layer(from_fn(check_access))
 }
 
 /// Rejects unauthorised requests, and logs each mutating request with its caller.

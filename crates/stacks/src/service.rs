@@ -3,32 +3,48 @@
 //! It has no messages and no timers of its own. An instance is a key that is written only when it changes, and deadlines are
 //! checked at the end of each turn, of which a node has at least one in every probe period.
 
+mod address;
 mod availability;
 mod catalog;
 mod definition;
 pub(crate) mod encoding;
 mod error;
 mod publication;
+mod registration;
+mod selection;
 #[cfg(feature = "serde")]
 mod serialization;
 mod shards;
 mod tracker;
 
+pub use address::Address;
 pub use catalog::{Catalog, Instance};
-pub use definition::{InvalidService, MAX_NAME_LEN, MAX_REASON_LEN, MAX_TAG_BYTES, MAX_TAGS, Service, Status};
+pub use definition::{
+    InvalidService, MAX_ID_LEN, MAX_INSTANCE_BYTES, MAX_NAME_LEN, MAX_REASON_LEN, MAX_TAG_BYTES, MAX_TAGS, Service, Status,
+};
 pub use error::ServiceError;
+pub use selection::Selector;
 
-use crate::beside::Host;
+use crate::beside::{Host, KV_KEY, REVISION_KEY};
 use crate::{Full, FullEvent};
-use bruit_proto::{Context, Duration};
-use bruit_state::{Refused, State};
+use bruit_proto::{Context, Duration, Record};
+use bruit_state::Endpoint;
+use encoding::Format;
 use publication::Publication;
+use registration::Registrar;
+use std::collections::BTreeMap;
 use tracker::{Sources, Tracker};
 
-/// The maximum number of services on a node. They take at most 64 of its 256 keys of endpoint state, and 37 of its 64 KiB.
+/// The most that a key of endpoint state takes beyond its name and value, and that the other protocols' keys take together.
+const KEY_OVERHEAD: usize = 12;
+const ANNOUNCEMENT_BYTES: usize = 1 << 10;
+/// The wire revision from which nodes read the extended format.
+const EXTENDED_REVISION: u8 = 4;
+/// The maximum number of instances on a node. With their copies for release 0.2.0, they take at most 128 of its 256 keys of endpoint
+/// state. Only instances of over 350 bytes can fill its 64 KiB first.
 pub const MAX_SERVICES_PER_NODE: usize = 64;
 /// The number of instances on live members at which further registrations are refused. Every node holds all of them, each in at
-/// most 576 bytes of endpoint state and once more in its catalog.
+/// most 1.4 kB of endpoint state and once more in its catalog.
 pub const MAX_INSTANCES: usize = 10_000;
 /// The default for how long a node that has lost all its peers at once keeps its last catalog.
 pub const DEFAULT_STALE_FOR: Duration = Duration::from_secs(300);
@@ -51,11 +67,10 @@ impl Host<Full> for ServiceHost {
 
     fn advance(&mut self, full: &mut Full, cx: &mut Context<'_, Full>) {
         if !self.initial.is_empty() {
-            let session = full.swim().me().record.session();
-            full.in_also(cx, |state, cx| {
+            full.with_registrar(cx, |registrar| {
                 for service in std::mem::take(&mut self.initial) {
                     // After `check_initial`, a write is refused only if restored shared keys have filled the state.
-                    _ = publish(state, cx, &service, session);
+                    _ = registrar.register(&service);
                 }
             });
             // The catalog is updated once the events of these writes have been passed on.
@@ -71,13 +86,28 @@ impl Host<Full> for ServiceHost {
 /// Checks that a node whose values of endpoint state may have `value_limit` bytes can start with these services.
 ///
 /// # Errors
-/// Returns [`ServiceError`] if there are too many services, or if one is too large.
+/// Returns [`ServiceError`] if there are too many services, or if they are too large.
 pub fn check_initial(services: &[Service], value_limit: usize) -> Result<(), ServiceError> {
     if services.len() > MAX_SERVICES_PER_NODE {
         return Err(ServiceError::TooManyServices);
     }
-    let size = services.iter().map(|service| encoding::encode(service, 0).len()).max().unwrap_or(0);
-    if size > value_limit { Err(ServiceError::TooLarge { size, limit: value_limit }) } else { Ok(()) }
+    let size = |service: &Service, format: Format| encoding::encode(service, format, 0).len();
+    let largest = services.iter().filter(|service| service.is_basic()).map(|service| size(service, Format::Basic)).max();
+    if let Some(size) = largest.filter(|size| *size > value_limit) {
+        return Err(ServiceError::TooLarge { size, limit: value_limit });
+    }
+    let mut keys = BTreeMap::new();
+    for service in services {
+        let is_alone = services.iter().filter(|other| other.name() == service.name()).count() == 1;
+        let formats: &[Format] = match (service.is_basic() && is_alone, registration::is_expressible(service)) {
+            (true, _) => &[Format::Basic],
+            (false, true) => &[Format::Extended, Format::Copy],
+            (false, false) => &[Format::Extended],
+        };
+        keys.extend(formats.iter().map(|format| (format.key(service), size(service, *format))));
+    }
+    let total: usize = keys.iter().map(|(key, size)| key.len() + size + KEY_OVERHEAD).sum();
+    if total + ANNOUNCEMENT_BYTES > Endpoint::MAX_BYTES { Err(ServiceError::StateFull) } else { Ok(()) }
 }
 
 impl Full {
@@ -100,57 +130,57 @@ impl Full {
         self.tracker()?.catalog().ok_or(ServiceError::NotSynced)
     }
 
-    /// Adds or replaces this node's instance of a service. Nothing is sent if it is unchanged.
+    /// Adds an instance on this node, or replaces the one with its id. Nothing is sent if it is unchanged.
     ///
     /// # Errors
     /// Returns [`ServiceError`] if a limit is reached, the application uses the key, or the node is leaving. Nothing is changed.
     pub fn register_service(&mut self, cx: &mut Context<'_, Self>, service: &Service) -> Result<(), ServiceError> {
-        let (tracker, me) = (self.tracker()?, self.swim().me());
+        let tracker = self.tracker()?;
+        let me = self.swim().me().id();
         if self.swim().is_leaving() {
             return Err(ServiceError::Stopped);
         }
-        let (key, session) = (encoding::key(service.name()), me.record.session());
-        match self.own_value(&key) {
-            Some(value) if !encoding::is_instance(&key, value) => return Err(ServiceError::KeyInUse(key)),
-            Some(value) if value == encoding::encode(service, session) => return Ok(()),
-            Some(_) => {}
-            None if tracker.count_on(me.id()) >= MAX_SERVICES_PER_NODE => return Err(ServiceError::TooManyServices),
-            None if tracker.count_up() >= MAX_INSTANCES => return Err(ServiceError::TooManyInstances),
-            None => {}
+        match self.state().and_then(|state| registration::find(state, me, service.id())) {
+            None if tracker.count_on(me) >= MAX_SERVICES_PER_NODE => Err(ServiceError::TooManyServices),
+            None if tracker.count_up() >= MAX_INSTANCES => Err(ServiceError::TooManyInstances),
+            _ => self.with_registrar(cx, |registrar| registrar.register(service)).ok_or(ServiceError::Disabled)?,
         }
-        self.in_also(cx, |state, cx| publish(state, cx, service, session)).ok_or(ServiceError::Disabled)?
     }
 
-    /// Removes this node's instance of a service. Returns whether there was one.
+    /// Removes the instance with this id from this node, or else the one with this id in lower case. Returns whether there was one.
     ///
     /// # Errors
     /// Returns [`ServiceError::Stopped`] or [`ServiceError::Disabled`].
-    pub fn deregister_service(&mut self, cx: &mut Context<'_, Self>, name: &str) -> Result<bool, ServiceError> {
+    pub fn deregister_service(&mut self, cx: &mut Context<'_, Self>, id: &str) -> Result<bool, ServiceError> {
         self.tracker()?;
-        let key = encoding::key(&name.to_ascii_lowercase());
-        if !self.own_value(&key).is_some_and(|value| encoding::is_instance(&key, value)) {
-            return Ok(false);
+        self.with_registrar(cx, |registrar| Ok(registrar.deregister(id)? || registrar.deregister(&id.to_ascii_lowercase())?))
+            .ok_or(ServiceError::Disabled)?
+    }
+
+    /// Returns the sorted names of the live members that are too old to list all instances that the cluster has now. A member
+    /// that announces neither a revision nor the key-value store could be of any release, and is not named.
+    pub fn members_missing_instances(&self) -> Vec<String> {
+        let (Ok(tracker), Some(state)) = (self.tracker(), self.state()) else { return Vec::new() };
+        let is_old = |record: &&Record| match state.get(record.id(), REVISION_KEY) {
+            Some(revision) => revision.value.parse::<u8>().is_ok_and(|revision| revision < EXTENDED_REVISION),
+            None => state.get(record.id(), KV_KEY).is_some_and(|announcement| &*announcement.value == "1"),
+        };
+        let Some(catalog) = tracker.catalog() else { return Vec::new() };
+        let mut names: Vec<String> = catalog.members().filter(is_old).map(|record| record.name().to_owned()).collect();
+        if !names.is_empty() && !tracker.has_hidden_instances() {
+            names.clear();
         }
-        self.in_also(cx, |state, cx| state.remove(cx, &key)).and_then(Result::ok).map(|()| true).ok_or(ServiceError::Stopped)
+        names.sort_unstable();
+        names
     }
 
     fn tracker(&self) -> Result<&Tracker, ServiceError> {
         self.host::<ServiceHost>().map(|host| &host.tracker).ok_or(ServiceError::Disabled)
     }
 
-    fn own_value(&self, key: &str) -> Option<&str> {
-        self.state()?.get(self.swim().me().id(), key).map(|current| &*current.value)
-    }
-}
-
-/// Writes an instance. Its reason is left out if there is no room for it, so that a full state cannot keep a failure from peers.
-fn publish(state: &mut State, cx: &mut Context<'_, State>, service: &Service, session: u64) -> Result<(), ServiceError> {
-    let key = encoding::key(service.name());
-    let mut write = |service: &Service| state.set(cx, &key, &encoding::encode(service, session));
-    match write(service).or_else(|_| write(&service.clone().with_reason(""))) {
-        Ok(_) => Ok(()),
-        Err(Refused::Full) => Err(ServiceError::StateFull),
-        Err(Refused::Value { size, limit }) => Err(ServiceError::TooLarge { size, limit }),
-        Err(_) => Err(ServiceError::Stopped),
+    fn with_registrar<R>(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut Registrar<'_, '_>) -> R) -> Option<R> {
+        let me = self.swim().me().id();
+        let session = self.swim().me().record.session();
+        self.in_also(cx, |state, cx| f(&mut Registrar { state, cx, me, session }))
     }
 }

@@ -21,6 +21,8 @@ const ANNOUNCE_REPEAT_DELAY: Duration = Duration::from_millis(100);
 enum Route {
     Push,
     Tree,
+    /// A push of a value to which the configured size limit does not apply.
+    Internal,
 }
 
 /// The announced keys that are waiting for their second dissemination.
@@ -35,6 +37,16 @@ impl<S: Spread> State<S> {
     pub fn set(&mut self, cx: &mut Context<'_, Self>, key: &str, value: &str) -> Result<u64, Refused> {
         check_name(key)?;
         self.write(cx, Key::own(key), value, Route::Push)
+    }
+
+    /// Sets a key like [`set`](State::set), for a value that a protocol writes. It may have [`Value::MAX`] bytes, which every
+    /// release accepts, whatever the limit on the application's values.
+    ///
+    /// # Errors
+    /// Fails in the same cases as [`set`](State::set).
+    pub fn set_internal(&mut self, cx: &mut Context<'_, Self>, key: &str, value: &str) -> Result<u64, Refused> {
+        check_name(key)?;
+        self.write(cx, Key::own(key), value, Route::Internal)
     }
 
     /// Sets a key like [`set`](State::set), but disseminates the value twice, so that it takes different paths.
@@ -97,7 +109,8 @@ impl<S: Spread> State<S> {
         let (me, above, version) = (self.me, self.own().max_version(), self.versions.peek());
         let stamp = key.is_shared().then(|| self.hlc.tick(cx.wall));
         let value = Value { value: text.into(), version, stamp };
-        self.check(cx, &key, &value)?;
+        let limit = if route == Route::Internal { Value::MAX } else { self.config.value };
+        self.check(cx, &key, &value, limit)?;
         if let Some(stamp) = stamp.filter(|_| self.uses_store_only()) {
             return self
                 .write_to_store(cx, key, SharedWrite { stamp, writer: me, value: Some(value.value) })
@@ -118,11 +131,11 @@ impl<S: Spread> State<S> {
         Ok(version)
     }
 
-    /// Validates a local write against the size limit and the key's schema.
-    pub(crate) fn check(&mut self, cx: &Context<'_, Self>, key: &Key, value: &Value) -> Result<(), Refused> {
+    /// Validates a local write against a size limit and the key's schema.
+    pub(crate) fn check(&mut self, cx: &Context<'_, Self>, key: &Key, value: &Value, limit: usize) -> Result<(), Refused> {
         let size = value.value.len();
-        if size > self.config.value {
-            return Err(Refused::Value { size, limit: self.config.value });
+        if size > limit {
+            return Err(Refused::Value { size, limit });
         }
         let result = self.validator.check(self.me, key, value, cx.now, true);
         result.map_err(|breach| Refused::Schema { key: key.clone(), value: value.value.clone(), breach })

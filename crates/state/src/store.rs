@@ -168,7 +168,7 @@ impl<S: Spread> State<S> {
             return publisher.map_or(Ok(()), |writer| Err(NotRemoved::Elsewhere { key: key.clone(), writer }.to_string()));
         };
         let value = Value { value: text.into(), version: 0, stamp: None };
-        self.check(cx, key, &value).map_err(|refused| refused.to_string())
+        self.check(cx, key, &value, self.config.value).map_err(|refused| refused.to_string())
     }
 
     /// Returns whether shared keys are written only to the store, because all members have it.

@@ -1,7 +1,9 @@
 //! The arguments of `bruit service`.
 
 use bruit::service::Service;
-use clap::{ArgGroup, Args, Subcommand, value_parser};
+use bruit_api::service::Secret;
+use clap::builder::NonEmptyStringValueParser as NonEmpty;
+use clap::{Args, Subcommand, value_parser};
 use std::time::Duration;
 
 const CHECK: &str = "Check";
@@ -9,45 +11,49 @@ const CHECK: &str = "Check";
 const EXAMPLES: &str = "\
 Examples:
   bruit service add web --port 8080 --tag version=2 --check-http http://127.0.0.1:8080/health
+  bruit service add web --id web-2 --address 10.1.0.7 --port 8080 --weight 5 --tag canary
   bruit service add db --port 5432 --check-tcp 127.0.0.1:5432 --interval 5s
   bruit service add worker --port 9000 --check-ttl 10s";
 
 /// The subcommands of `bruit service`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ServiceCommand {
-    /// Register a service on this agent, or replace its registration.
+    /// Register an instance of a service on this agent, or replace the one with the same id.
     ///
-    /// With a check, the instance is failing until the first pass. The check must target an address of this node. The
-    /// registration survives a restart if the agent has a data directory. Exits 7 if the agent's settings define the service.
+    /// With checks, the instance is failing until all have passed. They must target this node, or a network in the setting
+    /// check_networks. The registration survives a restart if the agent has a data directory. Exits 7 if the agent's settings
+    /// define the instance.
     Add(Box<AddOptions>),
-    /// Remove a service from this agent.
+    /// Remove an instance from this agent.
     ///
-    /// Exits 6 if the agent has no such service, and 7 if its settings define it.
-    Rm(ServiceName),
+    /// Exits 6 if the agent has no such instance, and 7 if its settings define it.
+    Rm(InstanceId),
     /// List the instances in the cluster, and why any is failing.
     ///
-    /// Exits 1 if the agent has not synced with the cluster, and 6 if the named service has no instances.
+    /// Exits 1 if the agent has not synced with the cluster, and 6 if the named service has no selected instances.
     Ls {
         /// Show only this service.
         #[arg(value_parser = service_name)]
         name: Option<String>,
+        #[command(flatten)]
+        selection: ServiceSelection,
     },
-    /// Take this agent's instance out of service.
+    /// Take an instance of this agent, or the whole node, out of service.
     ///
     /// The instance stays registered and checked, but is draining until `bruit service resume`.
-    Drain(ServiceName),
-    /// End the drain of this agent's instance.
-    Resume(ServiceName),
-    /// Report that a service with a TTL check works.
+    Drain(DrainTarget),
+    /// End the drain of an instance of this agent, or of the whole node.
+    Resume(DrainTarget),
+    /// Report that an instance with a TTL check works.
     ///
-    /// The instance is passing for one TTL. Exits 7 if the service has no TTL check.
-    Pass(ServiceName),
-    /// Report that a service with a TTL check has failed.
+    /// The check passes for one TTL. Exits 7 if the instance has no TTL check.
+    Pass(ReportTarget),
+    /// Report that an instance with a TTL check has failed.
     ///
-    /// The instance is failing until the next `bruit service pass`. Exits 7 if the service has no TTL check.
+    /// The instance is failing until the next `bruit service pass`. Exits 7 if it has no TTL check.
     Fail {
         #[command(flatten)]
-        service: ServiceName,
+        target: ReportTarget,
         /// A short cause, which `bruit service ls` shows on all agents.
         #[arg(long, value_name = "TEXT")]
         reason: Option<String>,
@@ -55,29 +61,73 @@ pub(crate) enum ServiceCommand {
 }
 
 #[derive(Args, Debug)]
-pub(crate) struct ServiceName {
-    /// The name of the service: up to 63 letters, digits and hyphens.
-    #[arg(value_parser = service_name)]
-    pub(crate) name: String,
+pub(crate) struct InstanceId {
+    /// The id of the instance, which by default is the name of its service.
+    #[arg(value_parser = NonEmpty::new())]
+    pub(crate) id: String,
 }
 
 #[derive(Args, Debug)]
-#[command(after_long_help = EXAMPLES, group(ArgGroup::new("check").args(["check_http", "check_tcp", "check_ttl"])))]
-pub(crate) struct AddOptions {
+#[group(required = true, multiple = false)]
+pub(crate) struct DrainTarget {
+    /// The id of the instance, which by default is the name of its service.
+    #[arg(value_parser = NonEmpty::new())]
+    pub(crate) id: Option<String>,
+    /// The whole node, including instances that are registered later. The drains of single instances are kept apart.
+    #[arg(long)]
+    all: bool,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct ReportTarget {
     #[command(flatten)]
-    pub(crate) service: ServiceName,
+    pub(crate) instance: InstanceId,
+    /// The id of one TTL check. By default, the report applies to all that the instance has.
+    #[arg(long, value_name = "ID")]
+    pub(crate) check: Option<String>,
+}
+
+/// Which instances of a service a command reads.
+#[derive(Args, Debug, Default)]
+pub(crate) struct ServiceSelection {
+    /// Only instances with this tag. Can be repeated, and all must match.
+    #[arg(long = "tag", value_name = "WORD|K=V", value_parser = NonEmpty::new())]
+    pub(crate) tags: Vec<String>,
+    /// Only instances whose node has this agent's tag `zone`, as long as one of them is passing.
+    #[arg(long)]
+    pub(crate) prefer_zone: bool,
+}
+
+#[derive(Args, Debug)]
+#[command(after_long_help = EXAMPLES)]
+pub(crate) struct AddOptions {
+    /// The name of the service: up to 63 letters, digits, hyphens, underscores and dots.
+    #[arg(value_parser = service_name)]
+    pub(crate) name: String,
     /// The port on which the instance listens.
     #[arg(long, value_parser = value_parser!(u16).range(1..))]
     pub(crate) port: u16,
-    /// A tag of the instance. Can be repeated.
-    #[arg(long = "tag", value_name = "K=V", value_parser = tag)]
+    /// The id, which tells the instances of this node apart [default: the name]
+    #[arg(long)]
+    pub(crate) id: Option<String>,
+    /// The IP address or host name of the instance [default: the node's addresses]
+    #[arg(long, value_name = "HOST")]
+    pub(crate) address: Option<String>,
+    /// The instance's share of the requests, relative to those of the others [default: 1]
+    #[arg(long, value_name = "N", value_parser = value_parser!(u16).range(1..))]
+    pub(crate) weight: Option<u16>,
+    /// A tag, by which clients can select the instance. Can be repeated.
+    #[arg(long = "tag", value_name = "WORD|K=V", value_parser = tag)]
     pub(crate) tags: Vec<(String, String)>,
-    /// Pass if a GET of this http or https URL returns a 2xx status. Redirects are not followed.
+    /// Metadata, which clients can read but not select by. Can be repeated.
+    #[arg(long, value_name = "K=V", value_parser = tag)]
+    pub(crate) meta: Vec<(String, String)>,
+    /// Pass if this http or https URL returns a 2xx status. Redirects are not followed. Up to four checks can be given.
     #[arg(long, help_heading = CHECK, value_name = "URL")]
-    pub(crate) check_http: Option<String>,
+    pub(crate) check_http: Vec<String>,
     /// Pass if this address accepts a TCP connection.
     #[arg(long, help_heading = CHECK, value_name = "HOST:PORT")]
-    pub(crate) check_tcp: Option<String>,
+    pub(crate) check_tcp: Vec<String>,
     /// Pass for this long after each `bruit service pass`.
     #[arg(long, help_heading = CHECK, value_name = "TIME", value_parser = humantime::parse_duration)]
     pub(crate) check_ttl: Option<Duration>,
@@ -96,6 +146,18 @@ pub(crate) struct AddOptions {
     /// Accept any certificate in an https check.
     #[arg(long, help_heading = CHECK)]
     pub(crate) tls_skip_verify: bool,
+    /// The name that an https check sends, and expects in the certificate [default: the host of the URL]
+    #[arg(long, help_heading = CHECK, value_name = "NAME")]
+    pub(crate) tls_server_name: Option<String>,
+    /// The method of an HTTP check [default: GET]
+    #[arg(long, help_heading = CHECK)]
+    pub(crate) method: Option<String>,
+    /// A header of an HTTP check, or a file with one on each line, which keeps credentials out of the process list. Can be repeated.
+    #[arg(long = "header", help_heading = CHECK, value_name = "'NAME: VALUE'|@FILE", value_parser = secret)]
+    pub(crate) headers: Vec<Secret>,
+    /// Remove the instance once it has been failing for this long.
+    #[arg(long, help_heading = CHECK, value_name = "TIME", value_parser = humantime::parse_duration)]
+    pub(crate) remove_after: Option<Duration>,
 }
 
 /// Validates the name of a service, and returns it in lower case.
@@ -104,6 +166,13 @@ pub(super) fn service_name(text: &str) -> Result<String, String> {
 }
 
 fn tag(text: &str) -> Result<(String, String), String> {
-    let (key, value) = text.split_once('=').filter(|(key, _)| !key.is_empty()).ok_or("expected key=value")?;
-    Ok((key.into(), value.into()))
+    match text.split_once('=').unwrap_or((text, "")) {
+        ("", _) => Err("expected a word or key=value".into()),
+        (key, value) => Ok((key.into(), value.into())),
+    }
+}
+
+/// Accepts any text, because an error here would quote it.
+fn secret(text: &str) -> Result<Secret, String> {
+    Ok(Secret(text.into()))
 }

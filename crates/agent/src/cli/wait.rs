@@ -74,6 +74,9 @@ pub(crate) struct WaitOptions {
     #[arg(long, help_heading = CONDITIONS, value_name = "N", requires = "service", default_value_t = 1)]
     #[arg(value_parser = value_parser!(u64).range(1..=bruit::service::MAX_INSTANCES as u64))]
     pub(crate) instances: u64,
+    /// Count only the instances with this tag. Can be repeated, and all must match.
+    #[arg(long = "tag", help_heading = CONDITIONS, value_name = "WORD|K=V", requires = "service", value_parser = NonEmpty::new())]
+    pub(crate) tags: Vec<String>,
 }
 
 /// Rejects a key whose length the store does not allow. The agent would only report it as missing.

@@ -1,7 +1,7 @@
 //! The arguments of `bruit watch`.
 
 use super::MemberFilter;
-use super::service::service_name;
+use super::service::{ServiceSelection, service_name};
 use super::wait::positive_duration;
 use clap::{Args, Subcommand};
 use std::ffi::OsString;
@@ -35,11 +35,14 @@ pub(crate) enum WatchCommand {
     },
     /// Watch the passing instances of a service.
     ///
-    /// The snapshot is an array of objects with node, address, port and tags, sorted by node.
+    /// The snapshot is an array of objects with node, id, address, addresses, port, weight, tags and meta, sorted by node
+    /// and id.
     Service {
         /// The name of the service.
         #[arg(value_parser = service_name)]
         name: String,
+        #[command(flatten)]
+        selection: ServiceSelection,
         #[command(flatten)]
         options: WatchOptions,
     },

@@ -1,53 +1,135 @@
-//! The requests of `bruit service`. The command line has validated the names, so they need no escaping.
+//! The requests of `bruit service`.
 
+use super::http::escape;
 use super::{AGENT_TOO_OLD, Failure, Reply, Request};
-use crate::cli::{AddOptions, ServiceCommand};
+use crate::cli::{AddOptions, DrainTarget, ReportTarget, ServiceCommand, ServiceSelection};
 use crate::exit;
 use bruit_api::problem::ProblemCode;
-use bruit_api::service::{FailureReport, Registration};
+use bruit_api::service::{Check, FailureReport, Registration, Secret};
+use bruit_daemon::settings::read_text;
+use std::collections::BTreeMap;
+use std::path::Path;
 use std::time::Duration;
 
-pub(super) fn path(name: &str) -> String {
-    format!("/v1/services/{name}")
+/// Returns the path of a service, or of an instance of this agent.
+fn path(name: &str) -> String {
+    format!("/v1/services/{}", escape(name))
 }
 
-pub(super) fn request(command: &ServiceCommand) -> Request {
-    match command {
-        ServiceCommand::Add(options) => Request::with_body("PUT", path(&options.service.name), &registration(options)),
-        ServiceCommand::Rm(service) => Request::new("DELETE", path(&service.name)),
-        ServiceCommand::Ls { name: Some(name) } => Request::get(path(name)),
-        ServiceCommand::Ls { name: None } => Request::get("/v1/instances"),
-        ServiceCommand::Drain(service) => Request::new("POST", path(&service.name) + "/drain"),
-        ServiceCommand::Resume(service) => Request::new("POST", path(&service.name) + "/resume"),
-        ServiceCommand::Pass(service) => Request::new("POST", path(&service.name) + "/pass"),
-        ServiceCommand::Fail { service, reason } => {
-            Request::with_body("POST", path(&service.name) + "/fail", &FailureReport { reason: reason.clone() })
+/// Returns the path and query that list the selected instances of one service or of all. `extra` is a further parameter.
+pub(super) fn listing(name: Option<&str>, selection: &ServiceSelection, extra: Option<&str>) -> String {
+    let tags = selection.tags.iter().map(|tag| format!("tag={}", escape(tag)));
+    let others = selection.prefer_zone.then_some("prefer_zone=true").into_iter().chain(extra).map(String::from);
+    let query: Vec<String> = tags.chain(others).collect();
+    let path = name.map_or_else(|| "/v1/instances".into(), path);
+    if query.is_empty() { path } else { format!("{path}?{}", query.join("&")) }
+}
+
+pub(super) fn request(command: &ServiceCommand) -> Result<Request, Failure> {
+    let drain = |target: &DrainTarget, action: &str| {
+        Request::new("POST", format!("{}/{action}", target.id.as_deref().map_or_else(|| "/v1/instances".into(), path)))
+    };
+    let report = |target: &ReportTarget, result: &str| {
+        let query = target.check.as_deref().map(|check| format!("?check={}", escape(check))).unwrap_or_default();
+        format!("{}/{result}{query}", path(&target.instance.id))
+    };
+    Ok(match command {
+        ServiceCommand::Add(options) => Request::with_body("PUT", path(&options.name), &registration(options)?),
+        ServiceCommand::Rm(instance) => Request::new("DELETE", path(&instance.id)),
+        ServiceCommand::Ls { name, selection } => Request::get(listing(name.as_deref(), selection, None)),
+        ServiceCommand::Drain(target) => drain(target, "drain"),
+        ServiceCommand::Resume(target) => drain(target, "resume"),
+        ServiceCommand::Pass(target) => Request::new("POST", report(target, "pass")),
+        ServiceCommand::Fail { target, reason } => {
+            Request::with_body("POST", report(target, "fail"), &FailureReport { reason: reason.clone() })
         }
-    }
+    })
 }
 
-/// Fails if the agent lacks the routes, which would otherwise look as if the service did not exist.
+/// Fails if the agent lacks a route, which would otherwise look as if the service did not exist, or a field or a parameter.
 pub(super) fn require_support(reply: Reply) -> Result<Reply, Failure> {
-    if reply.status == 405 || reply.has_code(&ProblemCode::NoSuchRoute) {
+    let detail = reply.value["detail"].as_str().filter(|_| reply.status == 400).unwrap_or_default();
+    let is_unknown = detail.starts_with("unknown query parameter") || detail.starts_with("invalid request body: unknown field");
+    if is_unknown || reply.status == 405 || reply.has_code(&ProblemCode::NoSuchRoute) {
         return Err(Failure::new(exit::CONFLICT, AGENT_TOO_OLD));
     }
     Ok(reply)
 }
 
-fn registration(options: &AddOptions) -> Registration {
-    let millis = |time: Option<Duration>| time.map(|time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX));
-    Registration {
+fn millis(time: Option<Duration>) -> Option<u64> {
+    time.map(|time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX))
+}
+
+fn registration(options: &AddOptions) -> Result<Registration, Failure> {
+    let registration = Registration {
         port: options.port,
+        id: options.id.clone(),
+        address: options.address.clone(),
+        weight: options.weight,
         tags: options.tags.iter().cloned().collect(),
-        check_http: options.check_http.clone(),
-        check_tcp: options.check_tcp.clone(),
-        check_ttl_ms: millis(options.check_ttl),
+        meta: options.meta.iter().cloned().collect(),
+        remove_after_ms: millis(options.remove_after),
+        ..Registration::default()
+    };
+    let mut checks = checks(options)?.into_iter();
+    let first = checks.next().unwrap_or_default();
+    Ok(Registration { checks: checks.collect(), ..registration.with_first_check(first) })
+}
+
+/// Returns the checks, each with the options that suit it. An option that suits none stays in the first, and the agent refuses it.
+fn checks(options: &AddOptions) -> Result<Vec<Check>, Failure> {
+    let shared = Check {
         interval_ms: millis(options.interval),
         timeout_ms: millis(options.timeout),
         success_threshold: options.success_threshold,
         failure_threshold: options.failure_threshold,
         tls_skip_verify: options.tls_skip_verify,
+        tls_server_name: options.tls_server_name.clone(),
+        method: options.method.clone(),
+        headers: headers(&options.headers)?,
+        ..Check::default()
+    };
+    let http = options.check_http.iter().map(|url| Check { http: Some(url.clone()), ..shared.clone() });
+    let tcp = options.check_tcp.iter().map(|address| Check { tcp: Some(address.clone()), ..shared.clone() });
+    let ttl = options.check_ttl.map(|ttl| Check { ttl_ms: millis(Some(ttl)), ..shared.clone() });
+    let mut checks: Vec<Check> = http.chain(tcp).chain(ttl).collect();
+    let has_https = checks.iter().any(Check::is_https);
+    let has_http = !options.check_http.is_empty();
+    let has_probe = has_http || !options.check_tcp.is_empty();
+    for check in &mut checks {
+        if has_https && !check.is_https() {
+            check.tls_skip_verify = false;
+            check.tls_server_name = None;
+        }
+        if has_http && check.http.is_none() {
+            check.method = None;
+            check.headers.clear();
+        }
+        if has_probe && check.ttl_ms.is_some() {
+            *check = Check { ttl_ms: check.ttl_ms, ..Check::default() };
+        }
     }
+    Ok(if checks.is_empty() { vec![shared] } else { checks })
+}
+
+/// Parses the arguments of `--header`. No error quotes a header.
+fn headers(arguments: &[Secret]) -> Result<BTreeMap<String, Secret>, Failure> {
+    let mut headers: BTreeMap<String, Secret> = BTreeMap::new();
+    for Secret(argument) in arguments {
+        let text = match argument.strip_prefix('@') {
+            Some(file) => {
+                read_text(Path::new(file)).map_err(|why| Failure::new(exit::USAGE, format!("cannot read {file}: {why}")))?
+            }
+            None => argument.clone(),
+        };
+        for line in text.lines().filter(|line| !line.trim().is_empty()) {
+            let malformed = || Failure::new(exit::USAGE, "a header must have the form 'Name: value'");
+            let (name, value) = line.split_once(':').ok_or_else(malformed)?;
+            let Secret(values) = headers.entry(name.trim().into()).or_default();
+            values.extend([if values.is_empty() { "" } else { ", " }, value.trim()]);
+        }
+    }
+    Ok(headers)
 }
 
 #[cfg(test)]

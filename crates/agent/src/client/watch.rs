@@ -60,7 +60,9 @@ pub(super) async fn run(command: &WatchCommand, agent: Option<&str>) -> Result<E
             (Source::Cluster(cluster::Source::members(members::parse(filter)?, status.as_deref())), options)
         }
         WatchCommand::Ring { filter, options } => (Source::Cluster(cluster::Source::ring(members::parse(filter)?)), options),
-        WatchCommand::Service { name, options } => (Source::Cluster(cluster::Source::service(name)), options),
+        WatchCommand::Service { name, selection, options } => {
+            (Source::Cluster(cluster::Source::service(name, selection)), options)
+        }
         WatchCommand::Kv { prefix, options } => (Source::Keys(keys::Source::new(prefix)), options),
     };
     let unusable = |why| Failure::new(BAD_CONFIG, format!("bruit: cannot run {}: {why}", options.command[0].display()));

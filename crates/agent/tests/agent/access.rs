@@ -2,6 +2,7 @@
 
 mod chain;
 mod client;
+mod consul;
 mod encodings;
 mod openssl;
 mod reload;

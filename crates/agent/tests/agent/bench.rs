@@ -89,10 +89,11 @@ fn query_bench_measures_both_systems() {
 #[test]
 #[cfg(target_os = "linux")]
 fn services_bench_completes_every_step() {
-    let report = report(Command::new(BRUIT), "services --nodes 5 --instances 70 --for 20ms");
+    let report = report(Command::new(BRUIT), "services --nodes 5 --instances 70 --waiting 20 --for 20ms");
     for figures in [&report["bruit"], &report["peer"]["figures"]].into_iter().filter(|figures| !figures.is_null()) {
         assert_positive(figures, &["queries_per_s", "queried_agent_rss_mib", "failed_check_p50_ms"]);
         assert_positive(figures, &["killed_process_ms", "silent_host_ms", "lookup_1_other_us", "lookup_69_others_us"]);
+        assert_positive(figures, &["tag_lookup_69_others_us", "health_reads_per_s", "waiting_return_ms"]);
     }
 }
 

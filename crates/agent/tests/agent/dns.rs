@@ -4,6 +4,7 @@
 use crate::debian::{have, run, skipped};
 use crate::machine::{Agent, Machine, assert_exit, assert_stderr};
 use crate::metrics::metric;
+use crate::pages::blocks;
 use crate::share;
 use crate::wait::{TIMEOUT, poll, until};
 use std::collections::BTreeSet;
@@ -35,7 +36,7 @@ fn start_cluster(machine: &Machine) -> ([Agent; 3], u16) {
 }
 
 /// Returns the output of dig, or its error.
-fn dig(port: u16, arguments: &str) -> String {
+pub(crate) fn dig(port: u16, arguments: &str) -> String {
     let mut command = Command::new("dig");
     run(command.args(["-r", "@127.0.0.1", "-p", &port.to_string()]).args(arguments.split(' '))).unwrap_or_else(|why| why)
 }
@@ -160,6 +161,74 @@ fn haproxy_fills_its_servers_from_srv_records() {
     wait_for(&["127.0.0.2:8082", "127.0.0.3:8083"]);
     drop(c);
     wait_for(&["127.0.0.2:8082"]);
+}
+
+/// The first proxy has the manual's configuration. The second asks over UDP, where only some of the records fit.
+#[test]
+fn haproxy_keeps_its_servers_while_answers_are_truncated() {
+    const INSTANCES: usize = 40;
+    if let Err(why) = have(&[("haproxy", "haproxy")]) {
+        return skipped("HAProxy", &why);
+    }
+    let machine = Machine::new();
+    let table = |i| format!("services.web-{i} = {{ name = 'web', port = 80, address = '127.1.0.{i}' }}\n");
+    let (_a, _, port) = start(&machine, &["-c", &machine.write("bruit.toml", (1..=INSTANCES).map(table).collect::<String>())]);
+    let manual = blocks(include_str!("../../../../docs/dns.md"), "haproxy")[0].1.replace("8600", &port.to_string());
+    let manual = manual.replace("resolvers bruit\n", "resolvers bruit\n    timeout resolve 200ms\n");
+    for (name, recipe, expected) in
+        [("tcp", manual.clone(), INSTANCES..=INSTANCES), ("udp", manual.replace("tcp@", "").replace("65535", "1232"), 20..=30)]
+    {
+        let socket = machine.path(&format!("{name}.sock"));
+        let file = machine.write(name, format!("global\n maxconn 16\n nbthread 1\n stats socket {socket}\n{recipe}"));
+        let _proxy = Agent::of(Command::new("haproxy").args(["-db", "-q", "-f", &file]).spawn().expect("haproxy"));
+        let servers = || haproxy_servers(&socket).unwrap_or_default();
+        let queries = || metric(&machine, &format!("bruit_dns_requests_total{{transport=\"{name}\"}}"));
+        let mut last = BTreeSet::new();
+        let mut since = queries();
+        // Over UDP, each round takes a query for each server.
+        let quiet = if name == "udp" { 500 } else { 20 };
+        until(name, || {
+            let current = servers();
+            if current != last {
+                last = current;
+                since = queries();
+            }
+            expected.contains(&last.len()) && queries() >= since + quiet
+        });
+    }
+}
+
+#[test]
+fn replies_come_from_the_address_that_was_asked() {
+    let machine = Machine::new();
+    let ports = [share::port(), share::port()];
+    let mut listeners = vec![format!("0.0.0.0:{}", ports[0])];
+    listeners.extend(UdpSocket::bind("[::]:0").is_ok().then(|| format!("[::]:{}", ports[1])));
+    let (_a, _, port) = start(&machine, &listeners.iter().flat_map(|at| ["--dns", at]).collect::<Vec<_>>());
+    for server in ports.into_iter().take(listeners.len()).map(|port| ("127.0.0.53", port)).chain([("127.0.0.1", port)]) {
+        // A connected socket receives only from the address that it has asked.
+        let socket = UdpSocket::bind("127.0.0.1:0").expect("a socket");
+        socket.connect(server).and_then(|()| socket.set_read_timeout(Some(TIMEOUT))).expect("a connection");
+        socket.send(&framed_query(7)[2..]).expect("the query is sent");
+        let mut response = [0; 512];
+        assert!(socket.recv(&mut response).is_ok() && response[1] == 7, "{server:?}");
+    }
+}
+
+#[test]
+fn the_own_zone_is_preferred_while_it_has_a_passing_instance() {
+    if let Err(why) = have(&[DIG]) {
+        return skipped("dig", &why);
+    }
+    let machine = Machine::new();
+    let (_a, seed, port) = start(&machine, &["--tag", "zone=east", "--dns-prefer-zone", "true"]);
+    let _b = machine.start("b", &["--join", &seed]);
+    assert_exit(&machine.run("service add web --port 80 --address 10.0.0.2 --agent b"), 0);
+    wait_for_records(port, "web.service.bruit", &["10.0.0.2"]);
+    for (command, expected) in [("add web --port 80 --address 10.0.0.1", "10.0.0.1\n"), ("drain web", "10.0.0.2\n")] {
+        assert_exit(&machine.run(&format!("service {command} --agent a")), 0);
+        assert_eq!(dig(port, "+short web.service.bruit"), expected);
+    }
 }
 
 fn connect(port: u16) -> TcpStream {

@@ -10,6 +10,8 @@ mod bench;
 mod browser;
 mod commands;
 mod compose;
+mod conda;
+mod consul;
 mod contracts;
 mod debian;
 mod decode;

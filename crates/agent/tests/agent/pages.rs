@@ -8,7 +8,7 @@
 //! Each page has its own directory and loopback address, so that its agents are isolated from those of other tests.
 #![cfg(target_os = "linux")]
 
-use crate::debian::{have, skipped};
+use crate::debian::{have, run, skipped};
 use crate::share::low_priority;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -17,7 +17,9 @@ use std::process::{Command, Stdio};
 /// A page takes some seconds on an idle machine. This only turns a hang into a failure.
 const TIMEOUT_S: &str = "600";
 /// The external programs that examples run, as `(package, program)`.
-const PROGRAMS: [(&str, &str); 6] = [
+const PROGRAMS: [(&str, &str); 8] = [
+    ("haproxy", "haproxy"),
+    ("iproute2", "ip"),
     ("bind9-dnsutils", "dig"),
     ("curl", "curl"),
     ("jq", "jq"),
@@ -25,6 +27,9 @@ const PROGRAMS: [(&str, &str); 6] = [
     ("openssl", "openssl"),
     ("python3", "python3"),
 ];
+/// A page with this command changes the network, so it runs behind [`ISOLATED`], with a network and a `/run` of its own.
+const NAMESPACES: &str = "ip netns ";
+const ISOLATED: [&str; 6] = ["unshare", "-nm", "sh", "-c", "ip link set lo up && mount -t tmpfs none /run && exec \"$@\"", "sh"];
 const LOOPBACK: &str = "127.0.0.1";
 /// If this environment variable is set, the actual output of commands is written into the pages.
 const UPDATE: &str = "UPDATE_PAGES";
@@ -34,7 +39,7 @@ fn root() -> PathBuf {
 }
 
 /// Returns the code blocks with this info string, each with its first line number.
-fn blocks<'t>(page: &'t str, info: &str) -> Vec<(usize, &'t str)> {
+pub(crate) fn blocks<'t>(page: &'t str, info: &str) -> Vec<(usize, &'t str)> {
     let fence = format!("\n```{info}\n");
     let start = |at: usize| at + fence.len();
     let block = |at: usize| page[start(at)..].split("```").next().unwrap_or_default();
@@ -61,7 +66,11 @@ impl Sandbox {
         let binary = Path::new(env!("CARGO_BIN_EXE_bruit")).parent().expect("a directory");
         let path = std::env::var("PATH").unwrap_or_default();
         let mut command = if script.contains("bruit agent") { Command::new("timeout") } else { low_priority("timeout") };
-        command.args([TIMEOUT_S, "bash", "-euo", "pipefail", "-c", &script.replace(LOOPBACK, &self.address)]);
+        command.arg(TIMEOUT_S);
+        if script.contains(NAMESPACES) {
+            command.args(ISOLATED);
+        }
+        command.args(["bash", "-euo", "pipefail", "-c", &script.replace(LOOPBACK, &self.address)]);
         command.current_dir(&self.folder);
         for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("BRUIT_")) {
             command.env_remove(name);
@@ -99,6 +108,11 @@ fn page(name: &str, number: u32) {
     let script: Vec<&str> = blocks(&text, "sh").into_iter().map(|block| block.1).collect();
     let is_used = |(_, program): &(&str, &str)| script.iter().any(|block| block.contains(&format!("{program} ")));
     if let Err(why) = have(&PROGRAMS.into_iter().filter(is_used).collect::<Vec<_>>()) {
+        return skipped(name, &why);
+    }
+    if script.concat().contains(NAMESPACES)
+        && let Err(why) = run(Command::new(ISOLATED[0]).args(&ISOLATED[1..]).arg("true"))
+    {
         return skipped(name, &why);
     }
     if !script.is_empty() {
@@ -171,6 +185,8 @@ pages! {
     watch "docs/watch.md" 20
     load_balancer "docs/load-balancer.md" 22
     services "docs/services.md" 23
+    containers "docs/containers.md" 27
+    consul "docs/consul.md" 28
     dns "docs/dns.md" 24
     http_api "docs/http-api.md" 7
     access "docs/access.md" 25

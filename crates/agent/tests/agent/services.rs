@@ -1,6 +1,7 @@
 //! Service discovery in the agent: registrations, checks and the catalog.
 
 mod checks;
+mod instances;
 mod persistence;
 mod prometheus;
 mod server;
@@ -68,7 +69,7 @@ fn another_agent_sees_an_instance_fail_drain_and_go() {
 
     // Registering again does not end a drain.
     run(&machine, "service drain web --agent b", 0);
-    assert!(run(&machine, &format!("{add} --agent b"), 0).starts_with("registered web: draining\n"));
+    assert!(run(&machine, &format!("{add} --agent b"), 0).starts_with("replaced web: draining\n"));
     wait_for(&machine, "web", "draining");
     assert_eq!(run(&machine, "service resume web --agent b", 0), "web is passing\n");
     run(&machine, "service add db --port 5432 --agent b", 0);
@@ -86,7 +87,12 @@ fn invalid_commands_are_refused_with_their_cause() {
     let machine = Machine::new();
     let _agent = start(&machine, "[services.fixed]\nport = 1");
     for (line, code, part) in [
-        ("service add my_web --port 80", 2, "DNS label"),
+        ("service add my/web --port 80", 2, "invalid service name"),
+        ("service add web --port 80 --address 10.1.0.7:80", 2, "without a port"),
+        ("service add web --port 80 --remove-after 1m", 2, "requires a check"),
+        ("service add web --port 80 --check-ttl 1m --method POST", 2, "requires an HTTP check"),
+        (&format!("service add web --port 80{}", " --check-tcp localhost:1".repeat(5)), 2, "the limit is 4"),
+        (&format!("service add web --port 80 --meta k={}", "v".repeat(594)), 2, "601 bytes, but the limit is 600"),
         ("service add web --port 80 --tag k=\u{1b}[2J", 2, "control characters"),
         ("service add web --port 80 --check-http localhost/health", 2, "expected a URL"),
         ("service add web --port 80 --interval 1s", 2, "requires an HTTP or TCP check"),
@@ -98,7 +104,7 @@ fn invalid_commands_are_refused_with_their_cause() {
         let error = run(&machine, line, code);
         assert!(error.contains(part), "{line}: {error}");
     }
-    assert_eq!(get(&machine, "/v1/services/a.b").0, 400);
+    assert_eq!(get(&machine, "/v1/services/a%20b").0, 400);
     assert_eq!(post(&machine, "PUT", "/v1/services/web", r#"{"port":80,"check_script":"true"}"#).0, 400);
 }
 
@@ -128,8 +134,11 @@ fn settings_are_validated_and_shown_as_a_valid_file() {
         ("[services.web]\nport = 70000", "between 1 and 65535"),
         ("[services.web]\nport = 1\ncheck_htp = 'x'", "did you mean `check_http`?"),
         ("[services.web]\nport = 1\ncheck_ttl = 10", "add a unit"),
-        ("[services.web]\nport = 1\ntags = ['primary']", "not key=value"),
-        ("[services.'my web']\nport = 1", "DNS label"),
+        ("[services.web]\nport = 1\nid = 'web-2'", "the name of the table is the id"),
+        ("[services.web]\nport = 1\nchecks = ['http://localhost']", "checks = [{ ... }]"),
+        ("[services.web]\nport = 1\nchecks = [{}]", "either HTTP, TCP or TTL"),
+        ("check_networks = ['10.0.0.0/33']", "not a network"),
+        ("[services.'my web']\nport = 1", "invalid service name"),
         ("[services.web]\nport = 1\n[services.WEB]\nport = 2", "defined twice"),
         ("[services]\nport = 1", "[services.web]"),
         ("[[services]]\nport = 1", "[services.web]"),

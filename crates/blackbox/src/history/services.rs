@@ -22,6 +22,7 @@ pub(crate) enum Action {
 #[derive(Clone, Debug)]
 pub(crate) struct Write {
     pub(crate) node: Node,
+    /// The id of the instance.
     pub(crate) service: String,
     pub(crate) action: Action,
     pub(crate) outcome: Outcome,
@@ -34,7 +35,7 @@ pub(crate) struct Instance {
     pub(crate) is_healthy: bool,
 }
 
-/// A node's list of all instances, by owner and service.
+/// A node's list of all instances, by owner and id.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Listing {
     pub(crate) is_stale: bool,

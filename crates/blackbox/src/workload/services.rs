@@ -11,8 +11,9 @@ use fastrand::Rng;
 use serde_json::{Value, json};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The number of services on each node that are registered and removed.
-const CHANGING_SERVICES: usize = 6;
+/// The ids of the instances on each node that are registered and removed. An id begins with the name of its service and, unless it
+/// is the default, a hyphen. Those of `app` have an address of their own.
+const CHANGING: [&str; 7] = ["s0", "s1", "s2", "s2-b", "s2-c", "app-a", "app-b"];
 /// The size of a tag that makes the state of a node span several packets.
 const PADDING: usize = 300;
 
@@ -31,10 +32,10 @@ impl Workload for ServicesWorkload {
     }
 
     fn operate(&self, cx: &Context, node: Node, rng: &mut Rng) {
-        let service = format!("s{}", rng.usize(..CHANGING_SERVICES));
+        let service = CHANGING[rng.usize(..CHANGING.len())];
         match rng.u8(..10) {
-            0..3 => write(cx, node, &service, Action::Register(self.next_serial.fetch_add(1, Ordering::Relaxed))),
-            3 => write(cx, node, &service, Action::Remove),
+            0..3 => write(cx, node, service, Action::Register(self.next_serial.fetch_add(1, Ordering::Relaxed))),
+            3 => write(cx, node, service, Action::Remove),
             4 => write(cx, node, DRAINED, if rng.bool() { Action::Drain } else { Action::Resume }),
             _ => read(cx, node),
         }
@@ -74,7 +75,10 @@ fn write(cx: &Context, node: Node, service: &str, action: Action) {
     let outcome = client::outcome(&match action {
         Action::Register(serial) => {
             let tags = json!({ "serial": serial.to_string(), "padding": "x".repeat(PADDING) });
-            cx.client.send_json(node, "PUT", &path, &json!({ "port": 8080, "tags": tags }))
+            let name = service.split_once('-').map_or(service, |(name, _)| name);
+            let registration =
+                json!({ "id": service, "address": (name == "app").then_some("192.0.2.1"), "port": 8080, "tags": tags });
+            cx.client.send_json(node, "PUT", &format!("/v1/services/{name}"), &registration)
         }
         Action::Remove => cx.client.request(node, "DELETE", &path, b""),
         Action::Drain => cx.client.request(node, "POST", &format!("{path}/drain"), b""),
@@ -95,15 +99,15 @@ fn list(cx: &Context, node: Node) -> Answer {
 
 fn parse_listing(body: &Value) -> Option<Listing> {
     let parse = |instance: &Value| {
-        let key = (Node::parse(instance["node"].as_str()?)?, instance["service"].as_str()?.to_owned());
+        let key = (Node::parse(instance["node"].as_str()?)?, instance["id"].as_str()?.to_owned());
         let serial = instance["tags"]["serial"].as_str()?.parse().ok()?;
         Some((
             key,
             Instance { serial, is_draining: instance["status"] == "draining", is_healthy: instance["healthy"].as_bool()? },
         ))
     };
-    Some(Listing {
-        is_stale: body["stale"].as_bool()?,
-        instances: body["instances"].as_array()?.iter().map(parse).collect::<Option<_>>()?,
-    })
+    let listed = body["instances"].as_array()?;
+    let listing = Listing { is_stale: body["stale"].as_bool()?, instances: listed.iter().map(parse).collect::<Option<_>>()? };
+    // An instance that is listed twice makes the response malformed.
+    (listing.instances.len() == listed.len()).then_some(listing)
 }

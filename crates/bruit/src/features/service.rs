@@ -16,6 +16,9 @@
 //! # Ok(()) }
 //! ```
 //!
+//! A node can offer several instances of a service, each with an [id](Service::with_id), an [address](Service::with_address) and a
+//! [weight](Service::with_weight). A [`Selector`] chooses among them by tag and zone.
+//!
 //! An instance is healthy if its [`Status`] is passing and its member is alive or suspect. The library runs no health checks: the
 //! application reports a new status by registering the service again.
 //!
@@ -32,8 +35,8 @@ pub(crate) mod setup;
 mod watch;
 
 pub use bruit_stacks::service::{
-    Catalog, DEFAULT_STALE_FOR, Instance, InvalidService, MAX_INSTANCES, MAX_NAME_LEN, MAX_REASON_LEN, MAX_SERVICES_PER_NODE,
-    MAX_TAG_BYTES, MAX_TAGS, Service, ServiceError, Status,
+    Address, Catalog, DEFAULT_STALE_FOR, Instance, InvalidService, MAX_ID_LEN, MAX_INSTANCE_BYTES, MAX_INSTANCES, MAX_NAME_LEN,
+    MAX_REASON_LEN, MAX_SERVICES_PER_NODE, MAX_TAG_BYTES, MAX_TAGS, Selector, Service, ServiceError, Status,
 };
 pub use watch::ServiceWatch;
 
@@ -41,6 +44,24 @@ use crate::runtime::handle::CommandSender;
 use bruit_proto::Context;
 use bruit_stacks::Full;
 use setup::CatalogReceiver;
+
+/// What a caller asks for.
+#[derive(Debug)]
+pub(crate) struct Lookup {
+    selector: Selector,
+    /// Whether the caller can connect to an instance that has a host name instead of an IP address.
+    takes_names: bool,
+}
+
+impl Lookup {
+    pub(crate) fn addresses(name: &str) -> Lookup {
+        Lookup { selector: Selector::new(name), takes_names: false }
+    }
+
+    pub(crate) fn hosts(selector: Selector) -> Lookup {
+        Lookup { selector, takes_names: true }
+    }
+}
 
 /// The healthy instances of a service.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,12 +71,16 @@ pub struct Resolved {
 }
 
 impl Resolved {
-    pub(crate) fn new(catalog: &Catalog, name: &str) -> Resolved {
-        let instances = catalog.instances(name).iter().filter(|instance| instance.is_healthy()).cloned().collect();
-        Resolved { instances, is_stale: catalog.is_stale() }
+    pub(crate) fn new(catalog: &Catalog, lookup: &Lookup) -> Resolved {
+        let is_usable =
+            |instance: &&Instance| instance.is_healthy() && (lookup.takes_names || instance.addresses().next().is_some());
+        Resolved {
+            instances: catalog.select(&lookup.selector).filter(is_usable).cloned().collect(),
+            is_stale: catalog.is_stale(),
+        }
     }
 
-    /// Returns the healthy instances, sorted by node name.
+    /// Returns the healthy instances, sorted by node name and id.
     pub fn instances(&self) -> &[Instance] {
         &self.instances
     }
@@ -75,7 +100,7 @@ pub struct Services {
 }
 
 impl Services {
-    /// Adds or replaces this node's instance of a service. Nothing is sent if it is unchanged. The node need not be synced.
+    /// Adds an instance, or replaces the one with its id. Nothing is sent if it is unchanged. The node need not be synced.
     ///
     /// The registration ends with the process. Services that should survive a restart without a gap belong in
     /// [`Builder::service`](crate::Builder::service).
@@ -90,16 +115,16 @@ impl Services {
         self.command(move |full, cx| full.register_service(cx, &service)).await
     }
 
-    /// Removes this node's instance of a service. Returns whether there was one.
+    /// Removes this node's instance with this id, which by default is the name of the service. Returns whether there was one.
     ///
     /// # Errors
     /// Returns [`ServiceError`] if services are unavailable on this node, or it has stopped.
     ///
     /// # Cancel safety
     /// The service may or may not have been removed.
-    pub async fn deregister(&self, name: &str) -> Result<bool, ServiceError> {
-        let name = name.to_owned();
-        self.command(move |full, cx| full.deregister_service(cx, &name)).await
+    pub async fn deregister(&self, id: &str) -> Result<bool, ServiceError> {
+        let id = id.to_owned();
+        self.command(move |full, cx| full.deregister_service(cx, &id)).await
     }
 
     /// Makes [`unconfirmed`](Services::unconfirmed) wait for this node's services as they are now, instead of those with which it
@@ -142,17 +167,30 @@ impl Services {
         receiver.borrow().clone().ok_or(ServiceError::NotSynced)
     }
 
-    /// Returns the healthy instances of a service. An unknown service has none.
+    /// Returns the healthy instances of a service that have an IP [address](Instance::address). An unknown service has none.
     ///
     /// # Errors
     /// Fails like [`catalog`](Services::catalog).
     pub fn resolve(&self, name: &str) -> Result<Resolved, ServiceError> {
-        Ok(Resolved::new(&self.catalog()?, name))
+        Ok(Resolved::new(&self.catalog()?, &Lookup::addresses(name)))
     }
 
-    /// Watches the healthy instances of a service.
+    /// Watches the result of [`resolve`](Services::resolve).
     pub fn watch(&self, name: &str) -> ServiceWatch {
-        ServiceWatch::new(name, self.catalog.clone())
+        ServiceWatch::new(Lookup::addresses(name), self.catalog.clone())
+    }
+
+    /// Returns the selected healthy instances. They include those with a host name, so connect to [`Instance::host`].
+    ///
+    /// # Errors
+    /// Fails like [`catalog`](Services::catalog).
+    pub fn select(&self, selector: Selector) -> Result<Resolved, ServiceError> {
+        Ok(Resolved::new(&self.catalog()?, &Lookup::hosts(selector)))
+    }
+
+    /// Watches the result of [`select`](Services::select).
+    pub fn watch_selected(&self, selector: Selector) -> ServiceWatch {
+        ServiceWatch::new(Lookup::hosts(selector), self.catalog.clone())
     }
 
     /// Waits until the result of [`catalog`](Services::catalog) has changed since this handle was created or last returned from

@@ -1,7 +1,7 @@
 //! Service discovery on simulated nodes.
 
 use super::{Cluster, SimNode};
-use crate::features::service::{Catalog, DEFAULT_STALE_FOR, Resolved, Service, ServiceError};
+use crate::features::service::{Catalog, DEFAULT_STALE_FOR, Lookup, Resolved, Selector, Service, ServiceError};
 use bruit_stacks::Full;
 use std::time::Duration;
 
@@ -49,7 +49,7 @@ impl SimNode<'_> {
 pub struct SimServices<'a>(SimNode<'a>);
 
 impl SimServices<'_> {
-    /// Adds or replaces this node's instance of a service.
+    /// Adds an instance, or replaces the one with its id.
     ///
     /// # Errors
     /// Fails like [`Services::register`](crate::service::Services::register).
@@ -57,12 +57,12 @@ impl SimServices<'_> {
         self.0.command(move |full, cx| full.register_service(cx, &service)).map_err(|_| ServiceError::Stopped)?
     }
 
-    /// Removes this node's instance of a service. Returns whether there was one.
+    /// Removes this node's instance with this id. Returns whether there was one.
     ///
     /// # Errors
     /// Fails like [`Services::deregister`](crate::service::Services::deregister).
-    pub fn deregister(&mut self, name: &str) -> Result<bool, ServiceError> {
-        self.0.command(|full, cx| full.deregister_service(cx, name)).map_err(|_| ServiceError::Stopped)?
+    pub fn deregister(&mut self, id: &str) -> Result<bool, ServiceError> {
+        self.0.command(|full, cx| full.deregister_service(cx, id)).map_err(|_| ServiceError::Stopped)?
     }
 
     /// Returns the current catalog.
@@ -78,6 +78,14 @@ impl SimServices<'_> {
     /// # Errors
     /// Fails like [`Services::resolve`](crate::service::Services::resolve).
     pub fn resolve(&self, name: &str) -> Result<Resolved, ServiceError> {
-        Ok(Resolved::new(&self.catalog()?, name))
+        Ok(Resolved::new(&self.catalog()?, &Lookup::addresses(name)))
+    }
+
+    /// Returns the selected healthy instances.
+    ///
+    /// # Errors
+    /// Fails like [`Services::select`](crate::service::Services::select).
+    pub fn select(&self, selector: Selector) -> Result<Resolved, ServiceError> {
+        Ok(Resolved::new(&self.catalog()?, &Lookup::hosts(selector)))
     }
 }

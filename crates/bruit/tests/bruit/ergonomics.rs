@@ -18,7 +18,8 @@ fn assert_round_trip<T: Serialize + DeserializeOwned + PartialEq + std::fmt::Deb
 #[test]
 fn data_types_survive_serialisation() {
     simulate(1, async |network| {
-        let service = Service::new("web", 80).unwrap().with_tag("version", "2").unwrap();
+        let service = Service::new("web", 80).unwrap().with_tag("version", "2").unwrap().with_id("web-2").unwrap();
+        let service = service.with_address("10.1.0.7").unwrap().with_weight(5).unwrap().with_meta("owner", "ops").unwrap();
         let configure =
             |builder: bruit::Builder| builder.tag("role", "web").kv(bruit::kv::Config::default()).service(service.clone());
         let [a, b] = start_all(&network, configure).await;

@@ -6,6 +6,8 @@ mod availability;
 #[cfg(feature = "testkit")]
 mod catalog;
 #[cfg(feature = "testkit")]
+mod instances;
+#[cfg(feature = "testkit")]
 mod simulated;
 
 use crate::nodes::named;
@@ -88,7 +90,7 @@ async fn unsupported_nodes_refuse_with_the_reason() {
 
 #[test]
 fn invalid_services_are_refused() {
-    for name in ["", "a.b", "a_b", "-a", "a-", "wéb", " web", &"a".repeat(64)] {
+    for name in ["", ".a", "_a", "a/b", "-a", "a-", "wéb", " web", &"a".repeat(64)] {
         assert_eq!(Service::new(name, 80), Err(InvalidService::Name(name.into())));
     }
     assert_eq!(Service::new("web", 0), Err(InvalidService::Port));

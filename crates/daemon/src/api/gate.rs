@@ -25,7 +25,11 @@ fn is_starting(status: Status) -> bool {
     status.phase == Phase::Searching && matches!(status.wait, Some(Wait::Listening | Wait::SeedsSearching | Wait::Confirmation))
 }
 
-async fn hold(agent: &Agent) {
+/// Waits for an agent that is starting to find or form its cluster, for a limited time.
+pub(crate) async fn await_start(agent: &Agent) {
+    if !is_starting(agent.node.lifecycle()) {
+        return;
+    }
     let mut deadline = agent.started + HOLD_TIME;
     if agent.node.lifecycle().is_listening() {
         _ = agent.node.wait_for_lifecycle(|status| !status.is_listening()).await;
@@ -38,8 +42,8 @@ async fn hold(agent: &Agent) {
 /// with its cluster, and adds the cause and the remedy to the latter.
 pub(super) async fn gate(State(agent): State<Arc<Agent>>, request: Request, next: Next) -> Response {
     let rules = rules(request.uri().path());
-    if rules.contains(&Rule::WaitsForCluster) && is_starting(agent.node.lifecycle()) {
-        hold(&agent).await;
+    if rules.contains(&Rule::WaitsForCluster) {
+        await_start(&agent).await;
     }
     let before = agent.node.lifecycle();
     let is_read = request.method() == Method::GET || rules.contains(&Rule::ReadsLiveView);

@@ -1,7 +1,7 @@
 //! Reads the TOML configuration file.
 
 use super::fault::{Fault, Faults, Location, nearest};
-use super::secrets::find_private_key;
+use super::secrets::{find_private_key, without_header_values};
 use super::text::{Text, read_bytes};
 use super::value::{normalize_number, same_name, tag};
 use super::{Layer, Origin, SETTINGS, Setting, Shape, Tables, Value};
@@ -32,7 +32,8 @@ pub(super) fn read(path: &Path, had_settings: bool, faults: &mut Faults) -> Laye
 
 fn parse(path: &str, Text { text, invalid_offsets }: &Text, faults: &mut Faults) -> Layer {
     let (table, errors) = DeTable::parse_recoverable(text);
-    let locate = |span: Range<usize>| Location::span(path, text, span);
+    let shown = &without_header_values(text);
+    let locate = |span: Range<usize>| Location::span(path, shown, span);
     // Each line of the key would be quoted in an error of its own, where it cannot be recognised.
     if let Some(start) = find_private_key(text).filter(|_| !errors.is_empty()) {
         let help = Some("keep the key in a file of its own, and set tls_key to its path".into());
@@ -47,11 +48,11 @@ fn parse(path: &str, Text { text, invalid_offsets }: &Text, faults: &mut Faults)
     let lines: Vec<usize> = invalid_offsets.iter().map(|at| locate(*at..*at).line()).collect();
     for error in &errors {
         let span = error.span().unwrap_or(0..0);
-        let (help, at) = (remedy(text, span.start), locate(span));
+        let (help, at) = (remedy(shown, span.start), locate(span));
         let invalid = lines.contains(&at.line()).then(|| not_utf8(at.clone()));
         faults.add(invalid.unwrap_or_else(|| Fault { message: error.message().replace('\n', ", "), at, help }));
     }
-    let mut parser = Parser { path, text, is_valid_toml: errors.is_empty(), faults, layer: Vec::new() };
+    let mut parser = Parser { path, text, shown, is_valid_toml: errors.is_empty(), faults, layer: Vec::new() };
     parser.table("", table.get_ref());
     parser.layer.sort_by_key(|(_, value)| value.at.line());
     parser.layer
@@ -100,6 +101,8 @@ fn remedy(text: &str, at: usize) -> Option<String> {
 struct Parser<'a> {
     path: &'a str,
     text: &'a str,
+    /// The text that errors may quote, which has the same offsets.
+    shown: &'a str,
     /// Whether the file is valid TOML. If it is not, errors that may be caused by the bad syntax are suppressed.
     is_valid_toml: bool,
     faults: &'a mut Faults,
@@ -127,7 +130,7 @@ impl Parser<'_> {
     }
 
     fn at(&self, span: Range<usize>) -> Location {
-        Location::span(self.path, self.text, span)
+        Location::span(self.path, self.shown, span)
     }
 
     fn key(&mut self, key: &'static Setting, value: &Spanned<DeValue<'_>>, word: &Location) {
@@ -185,14 +188,31 @@ impl Parser<'_> {
                 continue;
             };
             let mut texts = vec![name.get_ref().to_string()];
-            for (field, value) in fields {
-                let field = field.get_ref();
-                let values = self.field(field, (tables.field_shape)(field), value);
-                texts.extend(values.into_iter().map(|text| format!("{field}={text}")));
-            }
+            texts.extend(self.fields(tables, fields));
             let at = self.at(name.span());
             self.layer.push((key, Value { texts, origin: Origin::File { path: self.path.into(), line: at.line() }, at }));
         }
+    }
+
+    /// Returns the fields of a table as `field=value`.
+    fn fields(&mut self, tables: &Tables, fields: &DeTable<'_>) -> Vec<String> {
+        let mut texts = Vec::new();
+        for (field, value) in fields {
+            let field = field.get_ref();
+            let values = self.field(field, (tables.field_shape)(field), value);
+            texts.extend(values.into_iter().map(|text| format!("{field}={text}")));
+        }
+        texts
+    }
+
+    /// Returns the fields of a list of tables as `index=field=value`. Each table begins with its index alone.
+    fn list_of_tables(&mut self, tables: &Tables, items: &[Spanned<DeValue<'_>>]) -> Option<Vec<String>> {
+        let mut texts = Vec::new();
+        for (index, item) in items.iter().enumerate() {
+            texts.push(index.to_string());
+            texts.extend(self.fields(tables, item.get_ref().as_table()?).into_iter().map(|field| format!("{index}={field}")));
+        }
+        Some(texts)
     }
 
     /// Returns the values of one field of a table.
@@ -203,6 +223,7 @@ impl Parser<'_> {
                 self.tag("", tags, &mut values);
                 Some(values)
             }
+            (Shape::Tables(tables), DeValue::Array(items)) => self.list_of_tables(tables, items),
             (Shape::Number, DeValue::Array(items)) => items.iter().map(|item| scalar_text(self.text, item)).collect(),
             _ => texts(self.text, shape, value),
         };
@@ -216,13 +237,14 @@ impl Parser<'_> {
         if !self.is_valid_toml {
             return;
         }
-        let raw = self.text.get(value.span()).unwrap_or_default();
+        let raw = self.shown.get(value.span()).unwrap_or_default();
         let (expected, example) = match shape {
             Shape::Text if is_scalar(value.get_ref()) => ("a string", format!("{name} = \"{raw}\"")),
             Shape::Text | Shape::Word => ("a string", format!("{name} = \"...\"")),
             Shape::List => ("a list of strings", format!("{name} = [\"...\"]")),
             Shape::Number => ("a number", format!("{name} = 1")),
             Shape::Table => ("a table of strings", format!("{name} = {{ key = \"value\" }}")),
+            Shape::Tables(tables) if tables.example.is_empty() => (tables.expected, format!("{name} = [{{ ... }}]")),
             Shape::Tables(tables) => (tables.expected, format!("[{name}.{}]", tables.example)),
         };
         let message = format!("`{name}` expects {expected}, found {}", value.get_ref().type_str());

@@ -20,6 +20,7 @@ pub fn to_json(loaded: &Loaded, origin: bool) -> Value {
     };
     for (key, value) in &loaded.values {
         let entry = match key.shape {
+            Shape::List if key.was_text && value.texts.len() == 1 => json!(value.texts[0]),
             Shape::List => json!(value.texts),
             Shape::Number => number(&value.texts),
             Shape::Text | Shape::Word | Shape::Table | Shape::Tables(_) => json!(value.texts.first()),

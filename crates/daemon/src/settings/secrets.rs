@@ -23,6 +23,34 @@ pub fn redact(text: &str) -> String {
     text
 }
 
+/// Returns a configuration file with `*` for each byte of the values in the `headers` of checks. It works on lines, because the
+/// file may not be valid TOML, and so it also hides what follows them on the same line.
+pub(super) fn without_header_values(text: &str) -> String {
+    let mut shown = String::new();
+    let mut is_in_section = false;
+    let mut is_in_brackets = false;
+    for line in text.split_inclusive('\n') {
+        let lower = line.to_ascii_lowercase();
+        let code = lower.trim_start();
+        let is_section = code.starts_with('[');
+        let field = lower.find("headers").filter(|_| !is_section && !code.starts_with('#'));
+        if is_section {
+            is_in_section =
+                code.split(']').next().is_some_and(|name| name.trim_end_matches([' ', '"', '\'']).ends_with("headers"));
+            is_in_brackets = false;
+        }
+        let name = if !is_section && (is_in_section || is_in_brackets) { Some(0) } else { field };
+        let value = name.and_then(|at| Some(at + lower[at..].find(['=', ':'])? + 1));
+        let end = line.trim_end_matches(['\r', '\n']).len();
+        let start = value.unwrap_or(end);
+        shown.extend([&line[..start], &"*".repeat(end - start), &line[end..]]);
+        if let Some(at) = name {
+            is_in_brackets = (is_in_brackets || line[at..].contains(['{', '['])) && !line[at..].contains(['}', ']']);
+        }
+    }
+    shown
+}
+
 /// Returns the offset of the first PEM private key.
 pub(super) fn find_private_key(text: &str) -> Option<usize> {
     let is_key = |at: &usize| {
@@ -80,6 +108,19 @@ fn url_credentials(text: &str) -> Ranges {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn values_of_headers_are_hidden_in_every_notation() {
+        for text in [
+            "headers = { A = \"secret\" }\nport = 1",
+            "checks = [{ http = \"u\", Headers.A = sécret }]\nport = 1",
+            "headers = {\r\n  A = \"secret\",\r\n  B: secret\r\n}\r\nport = 1",
+            "[services.web.headers]\nA = secret\n[services.db]\nport = 1",
+        ] {
+            let shown = without_header_values(text);
+            assert!(!shown.contains("cret") && shown.ends_with("port = 1") && shown.len() == text.len(), "{shown}");
+        }
+    }
 
     #[test]
     fn secrets_are_hidden_and_other_text_is_kept() {

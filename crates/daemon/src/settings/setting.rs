@@ -31,7 +31,8 @@ impl Shape {
 /// Its parser runs once for each table, and gets the table's name followed by its fields as `field=value`.
 #[derive(Debug)]
 pub(crate) struct Tables {
-    /// What the setting expects, and the name of a table, for the message about a wrong type.
+    /// What the setting expects, and the name of a table, for the message about a wrong type. The tables in a list
+    /// have no name.
     pub(crate) expected: &'static str,
     pub(crate) example: &'static str,
     /// The fields of a table, in display order.
@@ -66,6 +67,10 @@ pub(crate) struct Setting {
     pub(crate) same_contents: Option<fn(&Settings, &Settings) -> bool>,
     /// Whether the values are TCP addresses on which the agent listens.
     pub(crate) is_listener: bool,
+    /// Whether that listener serves an API, to which TLS and tokens apply.
+    pub(crate) is_api: bool,
+    /// Whether listings show a list of one item as a string, because earlier releases took only that.
+    pub(crate) was_text: bool,
     pub(crate) help: &'static str,
 }
 
@@ -81,6 +86,8 @@ impl Setting {
             reload: None,
             same_contents: None,
             is_listener: false,
+            is_api: false,
+            was_text: false,
             help: "",
         }
     }
@@ -101,6 +108,12 @@ impl Setting {
     }
     pub(crate) const fn listens(self) -> Setting {
         Setting { is_listener: true, ..self }
+    }
+    pub(crate) const fn serves_api(self) -> Setting {
+        Setting { is_listener: true, is_api: true, ..self }
+    }
+    pub(crate) const fn formerly_text(self) -> Setting {
+        Setting { was_text: true, ..self }
     }
     pub(crate) const fn help(self, help: &'static str) -> Setting {
         Setting { help, ..self }

@@ -43,7 +43,11 @@ pub(super) fn conflicts(settings: &Settings, values: &Values) -> Vec<Fault> {
     let listeners = listeners(settings, values);
     for (i, (name, host, port)) in listeners.iter().enumerate() {
         if let Some((other, ..)) = listeners[..i].iter().find(|other| overlap((host, *port), (&other.1, other.2))) {
-            add(name, format!("{name} and {other} both listen on TCP port {port}"), "give each a different port");
+            if name == other {
+                add(name, format!("two addresses of {name} overlap on port {port}"), "remove one; [::] includes all others");
+            } else {
+                add(name, format!("{name} and {other} both listen on TCP port {port}"), "give each a different port");
+            }
         }
         if ip(host).is_some_and(|ip| ip.is_multicast()) {
             add(name, format!("{host} is a multicast group, on which TCP cannot listen"), "give an address of this machine");

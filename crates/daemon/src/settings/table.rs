@@ -61,7 +61,7 @@ const COMMON: &[Setting] = &[
         .help("Data directory for state that survives a restart: incarnation, known members, delivered events, history, \
                changed tags, services, rotated keys and the key-value store. By default, nothing is persisted"),
     Setting::new("http", Text, |s, v| read::host_port(v).map(|x| s.http = Some(x)))
-        .flag("--http", "HOST:PORT").takes("`host:port`").listens()
+        .flag("--http", "HOST:PORT").takes("`host:port`").serves_api()
         .help("Also serve the HTTP API on this TCP address. Without tokens, it is read-only unless the address is loopback"),
     Setting::new("metrics", Text, |s, v| read::host_port(v).map(|x| s.metrics = Some(x)))
         .flag("--metrics", "HOST:PORT").takes("`host:port`").listens()

@@ -1,6 +1,6 @@
 //! The invariants that must hold once the nodes have had time after a change.
 
-use super::clients::healthy_instance;
+use super::clients::{container_ports, healthy_instance};
 use super::script::{Run, Step};
 use super::truth::Truth;
 use super::writes::Write;
@@ -64,6 +64,11 @@ impl Run<'_> {
             let actual = self.truth.host(member).process.as_ref().map(|process| process.port);
             if listed != actual && (listed.is_some() || (is_reachable && self.truth.is_in_service(member))) {
                 let message = format!("lists the port of n{member} as {listed:?} instead of {actual:?}, and not as stale");
+                return Err(self.violation(N2, node, message));
+            }
+            let containers = container_ports(catalog, member);
+            if containers.iter().any(|port| *port != listed) {
+                let message = format!("lists the ports of the containers of n{member} as {containers:?} instead of {listed:?}");
                 return Err(self.violation(N2, node, message));
             }
         }

@@ -1,7 +1,7 @@
 //! The clients, which probe every running node, and the invariants that each answer must satisfy.
 
 use super::excuses::Excuse;
-use super::hosts::{Answers, SERVICE};
+use super::hosts::{Answers, CONTAINER_IDS, CONTAINERS, SERVICE};
 use super::script::{Run, Step};
 use super::writes::Write;
 use crate::check::Invariant::{self, N1, N2, N3, N4};
@@ -41,6 +41,13 @@ pub(super) struct Client {
 pub(super) fn healthy_instance(catalog: &Catalog, node: u32) -> Option<&Instance> {
     let name = name(node);
     catalog.instances(SERVICE).iter().find(|instance| instance.node() == name && instance.is_healthy())
+}
+
+/// Returns the ports of a node's healthy containers, in the order of their ids.
+pub(super) fn container_ports(catalog: &Catalog, node: u32) -> [Option<u16>; CONTAINER_IDS.len()] {
+    let name = name(node);
+    let healthy = || catalog.instances(CONTAINERS).iter().filter(|instance| instance.node() == name && instance.is_healthy());
+    CONTAINER_IDS.map(|id| healthy().find(|instance| instance.id() == id).map(Instance::port))
 }
 
 impl Run<'_> {
@@ -196,14 +203,17 @@ impl Run<'_> {
                 && self.truth.contact_since(node, member).is_some()
                 && process.ready_since.is_some_and(|since| self.now() < since + JUST_READY);
             // Later changes of the port take time to spread.
-            if healthy_instance(&catalog, member).is_some_and(|instance| !is_just_ready || instance.port() == process.port) {
+            let is_listed = |port: Option<u16>| port.is_some_and(|port| !is_just_ready || port == process.port);
+            if is_listed(healthy_instance(&catalog, member).map(Instance::port))
+                && container_ports(&catalog, member).into_iter().all(is_listed)
+            {
                 continue;
             }
             let excuse = self.truth.excuse_omission(node, member, self.now());
             if is_just_ready {
                 self.excuse(excuse, N4, member, || format!("is ready, but n{node} does not list its instance"))?;
             } else {
-                self.excuse(excuse, N2, node, || format!("lists no healthy instance on n{member}"))?;
+                self.excuse(excuse, N2, node, || format!("lacks a healthy instance of n{member}"))?;
             }
         }
         Ok(())

@@ -6,7 +6,7 @@ use super::writes::{SHARED_KEY, Write};
 use crate::cluster::{encryption_config, full_with, id, name, with_gauge};
 use bruit_kv::{self as kv, Kv};
 use bruit_node::{Mode, Node};
-use bruit_proto::PeerId;
+use bruit_proto::{Context, PeerId};
 use bruit_sim::{Links, ProcessStart, World};
 use bruit_stacks::events::{EventId, Filter};
 use bruit_stacks::lifecycle::{self, Seed, SeedAddress};
@@ -23,6 +23,9 @@ use std::time::Duration;
 
 /// The service that every node registers.
 pub(super) const SERVICE: &str = "web";
+/// A service of which every node has several instances, at an address of their own.
+pub(super) const CONTAINERS: &str = "app";
+pub(super) const CONTAINER_IDS: [&str; 2] = ["app-1", "app-2"];
 
 /// What a node answers to the requests that change nothing. `None` is a refusal.
 #[derive(Clone, Debug, Default)]
@@ -67,8 +70,12 @@ impl Listener for QueryHandler {
     }
 }
 
-fn service(port: u16) -> Service {
-    Service::new(SERVICE, port).expect("the service is valid")
+/// Returns a node's instances, which all have the same port. With every other port, the first changes to the extended format.
+fn instances(port: u16) -> Vec<Service> {
+    let valid = "the service is valid";
+    let first = Service::new(SERVICE, port).expect(valid).with_weight(1 + port % 2).expect(valid);
+    let others = CONTAINER_IDS.map(|id| Service::new(CONTAINERS, port)?.with_id(id)?.with_address("192.0.2.1"));
+    others.into_iter().map(|service| service.expect(valid)).chain([first]).collect()
 }
 
 fn agent(start: &ProcessStart<'_>, settings: Settings, handler: QueryHandler) -> Node<Full> {
@@ -84,7 +91,7 @@ fn agent(start: &ProcessStart<'_>, settings: Settings, handler: QueryHandler) ->
         with_gauge(full, ("load1", 1.0), Box::new(drop))
             .with_kv(replica, Box::new(drop))
             .with_ring(Arc::default(), Some(RingStatus::Ready), &restored, Box::new(|_| {}))
-            .with_services(vec![service(settings.port)], DEFAULT_STALE_FOR, Box::new(drop))
+            .with_services(instances(settings.port), DEFAULT_STALE_FOR, Box::new(drop))
             .with_queries(Box::new(handler))
     })
 }
@@ -228,9 +235,10 @@ impl Hosts {
     }
 
     pub(super) fn register(&mut self, node: u32, port: u16) {
-        self.world
-            .command(node, |full, cx| full.register_service(cx, &service(port)))
-            .expect("the node has room for one service");
+        let register = |full: &mut Full, cx: &mut Context<'_, Full>| {
+            instances(port).iter().try_for_each(|service| full.register_service(cx, service))
+        };
+        self.world.command(node, register).expect("the node has room for its services");
     }
 
     /// Returns whether the node accepts the writes.

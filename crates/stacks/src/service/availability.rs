@@ -7,7 +7,7 @@
 //! | member | current, once the state of the members has arrived. Later joiners do not change that |
 //! | cut off | the last list, marked stale, for the stale time; unavailable afterwards, or if there was no list |
 
-use super::encoding;
+use super::registration;
 use super::tracker::Sources;
 use crate::lifecycle;
 use bruit_proto::{Duration, PeerId, Time};
@@ -51,11 +51,8 @@ pub(super) fn is_complete(endpoint: &Endpoint) -> bool {
 
 /// Returns whether the state of a member is complete and, as far as its instances show, from its current process.
 fn has_state(state: &State, member: &Member) -> bool {
-    state.endpoint(member.id()).filter(|endpoint| is_complete(endpoint)).is_some_and(|endpoint| {
-        let own = endpoint.values().filter(|(key, _)| !key.is_shared());
-        let mut instances = own.filter_map(|(key, value)| encoding::decode(encoding::service_name(&key.name)?, &value.value));
-        instances.next().is_none_or(|instance| instance.is_from(member.record.session()))
-    })
+    state.endpoint(member.id()).is_some_and(is_complete)
+        && registration::all(state, member.id()).next().is_none_or(|instance| instance.is_from(member.record.session()))
 }
 
 impl Availability {

@@ -1,12 +1,16 @@
 //! An immutable snapshot of the cluster's services.
 
+use super::address::member_addresses;
 use super::shards::{Named, Shards};
-use super::{Service, Status};
+use super::{Address, Service, Status};
 use bruit_proto::{Record, Tags};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// A service on one member. Clones share their data.
+/// The tag of a member that names its zone.
+const ZONE_TAG: &str = "zone";
+
+/// An instance of a service on a member. Clones share their data.
 #[derive(Clone, Debug)]
 pub struct Instance(Arc<InstanceData>);
 
@@ -17,12 +21,14 @@ struct InstanceData {
     is_member_up: bool,
 }
 
-/// Instances are equal if all their accessors return equal values.
+/// Instances are equal if all their accessors except [`member`](Instance::member) return equal values.
 impl PartialEq for Instance {
     fn eq(&self, other: &Instance) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
             || (self.0.service == other.0.service
-                && (self.node(), self.address(), self.is_member_up()) == (other.node(), other.address(), other.is_member_up()))
+                && (self.node(), self.zone(), self.is_member_up()) == (other.node(), other.zone(), other.is_member_up())
+                && self.address() == other.address()
+                && self.addresses().eq(other.addresses()))
     }
 }
 
@@ -41,8 +47,28 @@ impl Instance {
         Instance::new(&self.0.record, self.0.service.clone(), false)
     }
 
-    pub(super) fn shared_name(&self) -> Arc<str> {
-        Arc::clone(&self.0.service.name)
+    pub(super) fn shared_id(&self) -> Arc<str> {
+        Arc::clone(&self.0.service.id)
+    }
+
+    /// Returns whether the instances are equal, and their members have the same addresses and tags.
+    pub(super) fn is_identical(&self, other: &Instance) -> bool {
+        self == other && self.member().addresses() == other.member().addresses() && self.member().tags() == other.member().tags()
+    }
+
+    /// Returns the instance as its member has registered it.
+    pub fn definition(&self) -> &Service {
+        &self.0.service
+    }
+
+    /// Returns the record of the member that runs the instance.
+    pub fn member(&self) -> &Record {
+        &self.0.record
+    }
+
+    /// Returns the id, which is unique on its member.
+    pub fn id(&self) -> &str {
+        self.0.service.id()
     }
 
     /// Returns the name of the service.
@@ -55,9 +81,41 @@ impl Instance {
         self.0.record.name()
     }
 
-    /// Returns the first address that the member advertises.
+    /// Returns the address to connect to: the instance's own, or else the first that its member advertises.
+    pub fn host(&self) -> Address {
+        self.0.service.address().cloned().unwrap_or_else(|| Address::Ip(address_of(&self.0.record)))
+    }
+
+    /// Returns [`host`](Instance::host) if that is an IP address, as it is for all instances from `Services::resolve` and
+    /// `Services::watch`. For an instance with a host name, this is the address of its member.
     pub fn address(&self) -> IpAddr {
-        address_of(&self.0.record)
+        self.addresses().next().unwrap_or_else(|| address_of(&self.0.record))
+    }
+
+    /// Returns the instance's own IP address, or else its member's first address of each family. One with a host name has none.
+    pub fn addresses(&self) -> impl Iterator<Item = IpAddr> + use<> {
+        let addresses = match self.0.service.address() {
+            None => member_addresses(&self.0.record),
+            Some(Address::Ip(ip)) => [Some(*ip), None],
+            Some(Address::Name(_)) => [None, None],
+        };
+        addresses.into_iter().flatten()
+    }
+
+    /// Returns the instance's share of the requests, relative to those of the others.
+    pub fn weight(&self) -> u16 {
+        self.0.service.weight()
+    }
+
+    /// Returns the tag `zone` of the member.
+    pub fn zone(&self) -> Option<&str> {
+        self.0.record.tags().get(ZONE_TAG)
+    }
+
+    /// Returns whether the instance has a tag, which is written as a plain word or as `key=value`. ASCII case is ignored.
+    pub fn has_tag(&self, tag: &str) -> bool {
+        let (key, value) = tag.split_once('=').unwrap_or((tag, ""));
+        self.tags().iter().any(|own| own.0.eq_ignore_ascii_case(key) && own.1.eq_ignore_ascii_case(value))
     }
 
     /// Returns the port.
@@ -91,13 +149,17 @@ impl Instance {
     }
 }
 
-/// The instances of one service, sorted by node name. There is at least one.
+/// The instances of one service, sorted by node name and id. There is at least one.
 #[derive(Clone, Debug, Default)]
-struct Instances(Arc<Vec<Instance>>);
+struct Instances {
+    list: Arc<Vec<Instance>>,
+    /// The first version of the catalog with this list.
+    version: u64,
+}
 
 impl Named for Instances {
     fn name(&self) -> &str {
-        self.0[0].service()
+        self.list[0].service()
     }
 }
 
@@ -116,11 +178,28 @@ pub struct Catalog {
     nodes: Shards<Arc<Record>>,
     len: usize,
     pub(super) is_stale: bool,
+    pub(super) version: u64,
+    zone: Option<Arc<str>>,
 }
 
 impl Catalog {
     pub(super) fn empty() -> Catalog {
-        Catalog { services: Shards::default(), nodes: Shards::default(), len: 0, is_stale: false }
+        Catalog { services: Shards::default(), nodes: Shards::default(), len: 0, is_stale: false, version: 0, zone: None }
+    }
+
+    /// Returns a number that increases with each change. It has no meaning outside this process.
+    pub fn version(&self) -> u64 {
+        self.version
+    }
+
+    /// Returns the [version](Catalog::version) in which a service's instances or their members last changed, or 0 if it has none.
+    pub fn service_version(&self, name: &str) -> u64 {
+        self.services.find(name).map_or(0, |instances| instances.version)
+    }
+
+    /// Returns the tag `zone` of the local node.
+    pub fn zone(&self) -> Option<&str> {
+        self.zone.as_deref()
     }
 
     /// Returns whether the node appears to be cut off from the cluster, so that this is its last known list.
@@ -135,14 +214,29 @@ impl Catalog {
         names.into_iter()
     }
 
-    /// Returns the healthy and unhealthy instances of a service, sorted by node name. The name is not case-sensitive.
+    /// Returns the healthy and unhealthy instances of a service, sorted by node name and id. The name is not case-sensitive.
     pub fn instances(&self, name: &str) -> &[Instance] {
-        self.services.find(name).map_or(&[], |instances| instances.0.as_slice())
+        self.services.find(name).map_or(&[], |instances| instances.list.as_slice())
     }
 
     /// Returns the first address of a member that is alive or suspect. The name is not case-sensitive.
     pub fn node_address(&self, name: &str) -> Option<IpAddr> {
         self.nodes.find(name).map(|record| address_of(record))
+    }
+
+    /// Returns the first address of each family of a member that is alive or suspect. The name is not case-sensitive.
+    pub fn node_addresses(&self, name: &str) -> impl Iterator<Item = IpAddr> + use<> {
+        self.nodes.find(name).map(|record| member_addresses(record)).into_iter().flatten().flatten()
+    }
+
+    /// Returns the records of the members that are alive or suspect, in no particular order.
+    pub fn members(&self) -> impl Iterator<Item = &Record> {
+        self.nodes.iter().map(|record| &**record)
+    }
+
+    /// Returns all instances of all services, in no particular order.
+    pub fn iter(&self) -> impl Iterator<Item = &Instance> {
+        self.services.iter().flat_map(|instances| instances.list.iter())
     }
 
     /// Returns the names of the members that are alive or suspect, in no particular order.
@@ -160,21 +254,27 @@ impl Catalog {
         self.len == 0
     }
 
+    pub(super) fn set_local_record(&mut self, record: &Record) {
+        self.zone = record.tags().get(ZONE_TAG).map(Arc::from);
+    }
+
     pub(super) fn set_node(&mut self, name: &str, record: Option<Arc<Record>>) {
         self.nodes.update(name, |_| record);
     }
 
-    /// Adds, replaces or removes the instance of `service` on `node`.
-    pub(super) fn set_instance(&mut self, service: &str, node: &str, instance: Option<Instance>) {
-        self.services.update(service, |instances| {
+    /// Adds or replaces an instance, or removes it if it is not to be listed.
+    pub(super) fn set_instance(&mut self, instance: &Instance, is_listed: bool) {
+        self.services.update(instance.service(), |instances| {
             let mut instances = instances.unwrap_or_default();
-            let list = Arc::make_mut(&mut instances.0);
+            instances.version = self.version + 1;
+            let list = Arc::make_mut(&mut instances.list);
             self.len -= list.len();
-            match (list.binary_search_by(|listed| listed.node().cmp(node)), instance) {
-                (Ok(at), Some(instance)) => list[at] = instance,
-                (Err(at), Some(instance)) => list.insert(at, instance),
-                (Ok(at), None) => _ = list.remove(at),
-                (Err(_), None) => {}
+            match (list.binary_search_by(|listed| (listed.node(), listed.id()).cmp(&(instance.node(), instance.id()))), is_listed)
+            {
+                (Ok(at), true) => list[at] = instance.clone(),
+                (Err(at), true) => list.insert(at, instance.clone()),
+                (Ok(at), false) => _ = list.remove(at),
+                (Err(_), false) => {}
             }
             self.len += list.len();
             (!list.is_empty()).then_some(instances)

@@ -14,11 +14,11 @@ pub enum ServiceError {
     PartialMembership,
     /// The node was started without services and without endpoint state.
     Disabled,
-    /// The node already has [`MAX_SERVICES_PER_NODE`] services.
+    /// The node already has [`MAX_SERVICES_PER_NODE`] instances.
     TooManyServices,
     /// The cluster already has [`MAX_INSTANCES`] instances.
     TooManyInstances,
-    /// The node's other keys of endpoint state leave no room.
+    /// The node's other instances and keys of endpoint state leave no room.
     StateFull,
     /// The instance exceeds the limit on values of endpoint state, which was configured below its default.
     TooLarge {
@@ -45,14 +45,15 @@ impl fmt::Display for ServiceError {
             }
             ServiceError::Disabled => f.write_str("services are not enabled; call `Builder::service` or `Builder::state`"),
             ServiceError::TooManyServices => {
-                write!(f, "too many services on this node: the limit is {MAX_SERVICES_PER_NODE}; remove one first")
+                write!(f, "too many service instances on this node: the limit is {MAX_SERVICES_PER_NODE}; remove one first")
             }
             ServiceError::TooManyInstances => {
                 write!(f, "too many service instances in the cluster: the limit is {MAX_INSTANCES}; remove one first")
             }
             ServiceError::StateFull => write!(
                 f,
-                "no room for the service in this node's endpoint state, which holds {} keys and {} KiB; remove a key first",
+                "no room for the service in this node's endpoint state, which holds {} keys and {} KiB; remove an instance or a \
+                 key first",
                 Endpoint::MAX_VALUES,
                 Endpoint::MAX_BYTES >> 10
             ),

@@ -1,6 +1,6 @@
 //! Serde support for services and their instances.
 
-use super::{Instance, Service, Status};
+use super::{Instance, InvalidService, Service, Status};
 use bruit_proto::Tags;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -17,6 +17,28 @@ struct ServiceFields {
     status: Status,
     #[serde(default)]
     reason: Option<String>,
+    #[serde(default)]
+    id: Option<String>,
+    #[serde(default)]
+    address: Option<String>,
+    #[serde(default)]
+    weight: Option<u16>,
+    #[serde(default)]
+    meta: Tags,
+}
+
+impl ServiceFields {
+    fn validate(self) -> Result<Service, InvalidService> {
+        let mut service = Service::new(&self.name, self.port)?.with_weight(self.weight.unwrap_or(1))?;
+        if let Some(id) = &self.id {
+            service = service.with_id(id)?;
+        }
+        if let Some(address) = &self.address {
+            service = service.with_address(address)?;
+        }
+        service = service.with_tags(&Vec::from_iter(self.tags.iter()))?.with_all_meta(&Vec::from_iter(self.meta.iter()))?;
+        Ok(service.with_status(self.status).with_reason(&self.reason.unwrap_or_default()))
+    }
 }
 
 impl Serialize for Service {
@@ -27,6 +49,10 @@ impl Serialize for Service {
             tags: self.tags().clone(),
             status: self.status(),
             reason: self.reason().map(String::from),
+            id: Some(self.id().into()),
+            address: self.address().map(ToString::to_string),
+            weight: Some(self.weight()),
+            meta: self.meta().clone(),
         };
         fields.serialize(serializer)
     }
@@ -34,10 +60,7 @@ impl Serialize for Service {
 
 impl<'de> Deserialize<'de> for Service {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Service, D::Error> {
-        let fields = ServiceFields::deserialize(deserializer)?;
-        let tags: Vec<(&str, &str)> = fields.tags.iter().collect();
-        let service = Service::new(&fields.name, fields.port).and_then(|service| service.with_tags(&tags));
-        Ok(service.map_err(D::Error::custom)?.with_status(fields.status).with_reason(&fields.reason.unwrap_or_default()))
+        ServiceFields::deserialize(deserializer)?.validate().map_err(D::Error::custom)
     }
 }
 
@@ -52,6 +75,11 @@ struct InstanceFields<'a> {
     status: Status,
     reason: Option<&'a str>,
     healthy: bool,
+    id: &'a str,
+    host: String,
+    weight: u16,
+    meta: &'a Tags,
+    zone: Option<&'a str>,
 }
 
 impl Serialize for Instance {
@@ -65,6 +93,11 @@ impl Serialize for Instance {
             status: self.status(),
             reason: self.reason(),
             healthy: self.is_healthy(),
+            id: self.id(),
+            host: self.host().to_string(),
+            weight: self.weight(),
+            meta: self.definition().meta(),
+            zone: self.zone(),
         };
         fields.serialize(serializer)
     }

@@ -4,7 +4,7 @@
 //! instances, because nodes would then disagree about which ones to leave out.
 
 use super::availability::{Availability, Phase, STATE_TIMEOUT, is_complete};
-use super::{Catalog, Instance, Service, encoding};
+use super::{Catalog, Instance, Service, encoding, registration};
 use crate::lifecycle::Lifecycle;
 use crate::{Event, FullEvent};
 use bruit_proto::{Duration, PeerId, Record, Time};
@@ -35,10 +35,9 @@ enum Evidence {
 }
 
 impl Sources<'_> {
-    fn evidence(self, member: &Member, name: &str) -> Evidence {
+    fn evidence(self, member: &Member, id: &str) -> Evidence {
         let Some(endpoint) = self.state.endpoint(member.id()) else { return Evidence::Absent };
-        let value = self.state.get(member.id(), &encoding::key(name));
-        match value.and_then(|value| encoding::decode(name, &value.value)) {
+        match registration::find(self.state, member.id(), id) {
             Some(published) if published.is_from(member.record.session()) => Evidence::Present(published.service),
             Some(_) => Evidence::Pending,
             None if is_complete(endpoint) || endpoint.status == state::Status::Removed => Evidence::Absent,
@@ -64,7 +63,7 @@ pub(super) struct Tracker {
     availability: Availability,
     /// The members that the catalog lists as up.
     members: BTreeMap<PeerId, Arc<Record>>,
-    /// The listed instances, by member and service.
+    /// The listed instances, by member and id.
     instances: BTreeMap<PeerId, BTreeMap<Arc<str>, Instance>>,
     /// The number of listed instances whose member is up.
     count_up: usize,
@@ -104,6 +103,15 @@ impl Tracker {
         self.instances.get(&peer).map_or(0, BTreeMap::len)
     }
 
+    /// Returns whether a live member has an instance that release 0.2.0 does not list.
+    pub(super) fn has_hidden_instances(&self) -> bool {
+        self.instances.values().any(|instances| {
+            let mut names = BTreeSet::new();
+            let mut live = instances.values().filter(|instance| instance.is_member_up());
+            live.any(|instance| !registration::is_expressible(instance.definition()) || !names.insert(instance.service()))
+        })
+    }
+
     pub(super) fn count_up(&self) -> usize {
         self.count_up
     }
@@ -112,8 +120,10 @@ impl Tracker {
     pub(super) fn observe(&mut self, event: &FullEvent) {
         match event {
             FullEvent::Core(Event::Member { peer, .. }) => self.changed_members.push(*peer),
-            FullEvent::Also(state::Event::Changed { node, key, .. }) if !key.is_shared() => {
-                self.changed_keys.extend(encoding::service_name(&key.name).map(|name| (*node, name.into())));
+            FullEvent::Also(state::Event::Changed { node, key, .. })
+                if !key.is_shared() && encoding::is_instance_key(&key.name) =>
+            {
+                self.changed_keys.push((*node, (*key.name).into()));
             }
             _ => {}
         }
@@ -125,14 +135,17 @@ impl Tracker {
         let before = self.availability.phase();
         let local = Some((me.record.digest(), sources.swim.is_leaving()));
         if std::mem::replace(&mut self.local, local) != local {
+            self.catalog.set_local_record(&me.record);
             self.update_member(sources, me.id());
         }
         for peer in std::mem::take(&mut self.changed_members).into_iter().filter(|peer| *peer != me.id()) {
             self.availability.on_member(sources, peer, self.members.contains_key(&peer));
             self.update_member(sources, peer);
         }
-        for (peer, name) in std::mem::take(&mut self.changed_keys) {
-            self.update_instance(sources, peer, &name);
+        for (peer, key) in std::mem::take(&mut self.changed_keys) {
+            if let Some(id) = self.id_in(sources, peer, &key) {
+                self.update_instance(sources, peer, &id);
+            }
         }
         let mut due = self.availability.advance(sources);
         self.add_due_members(sources, &mut due);
@@ -141,7 +154,16 @@ impl Tracker {
         }
         let phase = self.availability.phase();
         self.catalog.is_stale = matches!(phase, Phase::Stale { .. });
-        (std::mem::take(&mut self.has_changed) && phase != Phase::Syncing) || phase != before
+        let has_changed = (std::mem::take(&mut self.has_changed) && phase != Phase::Syncing) || phase != before;
+        self.catalog.version += u64::from(has_changed);
+        has_changed
+    }
+
+    /// Returns the id of the instance that a key holds, or that it held before its removal.
+    fn id_in(&self, sources: Sources<'_>, peer: PeerId, key: &str) -> Option<Arc<str>> {
+        let current = || Some(encoding::decode(key, &sources.state.get(peer, key)?.value)?.service.id);
+        let removed = || self.instances.get(&peer)?.keys().find(|id| encoding::id_key(id) == key).cloned();
+        encoding::service_name(key).map(Arc::from).or_else(current).or_else(removed)
     }
 
     fn add_due_members(&mut self, sources: Sources<'_>, due: &mut BTreeSet<PeerId>) {
@@ -166,13 +188,12 @@ impl Tracker {
             self.catalog.set_node(named.name(), record.cloned());
             self.has_changed = true;
         }
-        let values = sources.state.endpoint(peer).into_iter().flat_map(|endpoint| endpoint.values());
-        let published = values.filter(|(key, _)| !key.is_shared()).filter_map(|(key, _)| encoding::service_name(&key.name));
+        let published = registration::all(sources.state, peer).map(|published| published.service.id);
         let listed = self.instances.get(&peer).into_iter().flat_map(BTreeMap::keys).cloned();
-        let names: BTreeSet<Arc<str>> = published.map(Arc::from).chain(listed).collect();
+        let ids: BTreeSet<Arc<str>> = published.chain(listed).collect();
         let mut is_pending = false;
-        for name in names {
-            is_pending |= self.update_instance(sources, peer, &name);
+        for id in ids {
+            is_pending |= self.update_instance(sources, peer, &id);
         }
         match self.restarts.get_mut(&peer) {
             Some(restart) if is_pending => restart.heartbeat = sources.heartbeat(peer),
@@ -181,8 +202,8 @@ impl Tracker {
     }
 
     /// Updates one instance. Returns whether that of an earlier process stays listed for now.
-    fn update_instance(&mut self, sources: Sources<'_>, peer: PeerId, name: &str) -> bool {
-        let old = self.instances.get(&peer).and_then(|instances| instances.get(name)).cloned();
+    fn update_instance(&mut self, sources: Sources<'_>, peer: PeerId, id: &str) -> bool {
+        let old = self.instances.get(&peer).and_then(|instances| instances.get(id)).cloned();
         let is_retained = |member: &Member| member.status == Status::Dead && sources.now.since(member.since) < DEAD_RETENTION;
         let Some(member) = sources.swim.member(peer).filter(|member| self.availability.is_up(member) || is_retained(member))
         else {
@@ -190,7 +211,7 @@ impl Tracker {
             return false;
         };
         let is_up = self.availability.is_up(member);
-        let (new, is_pending) = match (sources.evidence(member, name), &old) {
+        let (new, is_pending) = match (sources.evidence(member, id), &old) {
             (Evidence::Present(service), _) => (Some(Instance::new(&member.record, service, is_up)), false),
             (Evidence::Pending, Some(old)) if self.await_restart(sources, peer) => {
                 (Some(if is_up { old.clone() } else { old.with_member_down() }), true)
@@ -211,15 +232,24 @@ impl Tracker {
     }
 
     fn replace(&mut self, peer: PeerId, old: Option<Instance>, new: Option<Instance>) {
-        let Some(changed) = new.as_ref().or(old.as_ref()).filter(|_| old != new) else { return };
-        let count = |instance: &Option<Instance>| usize::from(instance.as_ref().is_some_and(Instance::is_member_up));
-        self.count_up = self.count_up + count(&new) - count(&old);
-        self.catalog.set_instance(changed.service(), changed.node(), new.clone());
+        match (&old, &new) {
+            (None, None) => return,
+            (Some(old), Some(new)) if old.is_identical(new) => return,
+            _ => {}
+        }
         let listed = self.instances.entry(peer).or_default();
-        match &new {
-            Some(new) => listed.insert(new.shared_name(), new.clone()),
-            None => listed.remove(changed.service()),
-        };
+        if let Some(old) = old {
+            self.count_up -= usize::from(old.is_member_up());
+            listed.remove(old.id());
+            if new.as_ref().is_none_or(|new| new.service() != old.service()) {
+                self.catalog.set_instance(&old, false);
+            }
+        }
+        if let Some(new) = new {
+            self.count_up += usize::from(new.is_member_up());
+            self.catalog.set_instance(&new, true);
+            listed.insert(new.shared_id(), new);
+        }
         if listed.is_empty() {
             self.instances.remove(&peer);
         }

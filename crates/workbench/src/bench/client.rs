@@ -57,12 +57,22 @@ impl ApiClient {
 
     /// Sends a request, and returns the body of its response. Any status but 200 is an error.
     pub(super) async fn send(&mut self, method: &str, path: &str, body: Bytes) -> Result<Bytes> {
-        let (status, body) = self.open(method, path, body).await?;
-        let bytes = body.collect().await?.to_bytes();
+        let response = self.open(method, path, body).await?;
+        let status = response.status().as_u16();
+        let bytes = response.into_body().collect().await?.to_bytes();
         if status != 200 {
             bail!("{method} {path}: {status} {}", String::from_utf8_lossy(&bytes));
         }
         Ok(bytes)
+    }
+
+    /// Reads a path of Consul's API, and returns the index of the answer.
+    pub(super) async fn get_index(&mut self, path: &str) -> Result<u64> {
+        let response = self.open("GET", path, Bytes::new()).await?;
+        let index = response.headers().get("x-consul-index").and_then(|index| index.to_str().ok()?.parse().ok());
+        let status = response.status();
+        response.into_body().collect().await?;
+        index.with_context(|| format!("GET {path}: {status} without an index"))
     }
 
     /// Sends numbered requests until `end`, and at least one. Returns their latencies in microseconds.
@@ -77,13 +87,12 @@ impl ApiClient {
         Ok(latencies)
     }
 
-    async fn open(&mut self, method: &str, path: &str, body: Bytes) -> Result<(u16, Incoming)> {
+    async fn open(&mut self, method: &str, path: &str, body: Bytes) -> Result<hyper::Response<Incoming>> {
         let request = hyper::Request::builder().method(method).uri(path).header(header::HOST, "localhost");
         // Only a forwarder reads the ring key.
         let request = request.header(KEY_HEADER, "bench").body(Full::new(body))?;
         self.0.ready().await?;
-        let response = self.0.send_request(request).await?;
-        Ok((response.status().as_u16(), response.into_body()))
+        Ok(self.0.send_request(request).await?)
     }
 }
 
@@ -97,7 +106,7 @@ pub(super) struct Subscriber {
 impl Subscriber {
     pub(super) async fn connect(socket: &Path) -> Result<Subscriber> {
         let mut api = ApiClient::connect(socket).await?;
-        let (_, body) = api.open("GET", "/v1/stream", Bytes::new()).await?;
+        let body = api.open("GET", "/v1/stream", Bytes::new()).await?.into_body();
         Ok(Subscriber { body, _api: api })
     }
 

@@ -1,8 +1,10 @@
-//! `bruit bench services`: runs clusters of agent processes and of Consul agents in turns, and observes both through DNS.
+//! `bruit bench services`: runs clusters of agent processes and of Consul agents in turns, and observes both through DNS
+//! and Consul's HTTP API.
 //!
 //! Both systems have their default timing. Consul has one server, and its clients use their default stale reads.
 
 mod cluster;
+mod http;
 mod resolver;
 
 use super::child::find_program;
@@ -14,7 +16,7 @@ use crate::output::{self, progress};
 use anyhow::{Context, Result};
 use bruit_daemon::process;
 use bruit_lab::bench::Sample;
-use cluster::{Cluster, SEED};
+use cluster::{Cluster, SEED, TAG};
 use indicatif::ProgressBar;
 use resolver::Resolver;
 use rustix::process::Signal;
@@ -33,7 +35,7 @@ const SERVICE: &str = "web";
 const FAILURES: usize = 7;
 const FAILURE_PAUSE: Duration = Duration::from_millis(500);
 /// The number of steps in a trial.
-const STEPS: u64 = 5;
+const STEPS: u64 = 6;
 
 /// Runs `bench services`.
 pub(super) fn services(options: &ServicesBenchOptions, format: Format) -> Result<ExitCode> {
@@ -41,6 +43,7 @@ pub(super) fn services(options: &ServicesBenchOptions, format: Format) -> Result
         output::usage_error("--for must be above zero");
     }
     isolate(options.isolated);
+    bruit_http::raise_descriptors();
     let mut comparison = Comparison::with(find_consul(options.consul.as_deref())?);
     let bar = progress(STEPS * comparison.systems() * u64::from(options.trials), "steps");
     comparison.measure(options.trials, &bar, async |consul| trial(consul, options, &bar).await)?;
@@ -77,6 +80,9 @@ async fn trial(consul: Option<&Path>, options: &ServicesBenchOptions, bar: &Prog
     throughput(&cluster, options.span, &mut sample).await?;
     step("failed checks");
     failed_checks(&mut cluster, &mut sample).await?;
+    step("HTTP");
+    http::reads(&cluster, options.span, &mut sample).await?;
+    http::blocking(&mut cluster, options.waiting, options.span, &mut sample).await?;
     step("crashes");
     crashes(&mut cluster, &mut sample).await?;
     drop(cluster);
@@ -138,10 +144,12 @@ async fn lookups(consul: Option<&Path>, options: &ServicesBenchOptions, sample: 
     cluster.register(SEED, SERVICE).await?;
     cluster.until_listed(QUERIED..QUERIED + 1, SERVICE, SEED..SEED + 1).await?;
     let others = usize::from(options.instances) - 1;
-    for (figure, added) in [("lookup_1_other_us".into(), 0..1), (format!("lookup_{others}_others_us"), 1..others)] {
+    for (figure, added) in [("lookup_1_other_us".to_owned(), 0..1), (format!("lookup_{others}_others_us"), 1..others)] {
         cluster.add_other_services(added, QUERIED).await?;
-        let resolver = Resolver::new(cluster.dns_address(QUERIED), &cluster.service_name(SERVICE))?;
-        sample.record(&figure, resolver.median_latency_us(1, options.span).await?);
+        for (figure, name) in [(figure.clone(), SERVICE.into()), (format!("tag_{figure}"), format!("{TAG}.{SERVICE}"))] {
+            let resolver = Resolver::new(cluster.dns_address(QUERIED), &cluster.service_name(&name))?;
+            sample.record(&figure, resolver.median_latency_us(1, options.span).await?);
+        }
     }
     sample.record("large_catalog_rss_mib", process::memory_mib(cluster.agents.id(QUERIED))?.0);
     sample.record("large_catalog_seed_rss_mib", process::memory_mib(cluster.agents.id(SEED))?.0);

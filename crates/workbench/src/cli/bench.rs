@@ -161,6 +161,9 @@ pub(crate) struct ServicesBenchOptions {
     /// The number of instances in the large catalog, including the one that is looked up.
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u16).range(3..=10_000))]
     pub(crate) instances: u16,
+    /// The number of blocking queries that wait on one agent.
+    #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u16).range(1..=1_500))]
+    pub(crate) waiting: u16,
     /// The number of trials of each system.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) trials: u32,

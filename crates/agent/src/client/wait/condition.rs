@@ -1,5 +1,6 @@
 //! The conditions of `bruit wait`, and the requests that check them.
 
+use crate::cli::ServiceSelection;
 use crate::cli::{StateCommand, WaitOptions};
 use crate::client::follow::Followed;
 use crate::client::http::{Reply, escape};
@@ -44,6 +45,7 @@ pub(super) enum Condition<'a> {
     RingMembers(u64),
     /// The minimum number of passing instances of a service.
     Service {
+        tags: &'a [String],
         name: &'a str,
         min: u64,
     },
@@ -87,7 +89,7 @@ impl<'a> Condition<'a> {
         all.extend(options.state.iter().map(|key| Condition::State { key, node: options.node.as_deref(), expected }));
         all.extend(options.replicas.map(Condition::Replicas));
         all.extend(options.ring_members.map(Condition::RingMembers));
-        all.extend(options.service.iter().map(|name| Condition::Service { name, min: options.instances }));
+        all.extend(options.service.iter().map(|name| Condition::Service { name, tags: &options.tags, min: options.instances }));
         if all.is_empty() { vec![Condition::Ready] } else { all }
     }
 
@@ -159,7 +161,7 @@ impl<'a> Condition<'a> {
                 let ready = ring.members.iter().filter(|member| member.standing == RingStatus::Ready && !member.held);
                 at_least(min, ready.count() as u64, "ready ring member")
             }
-            Condition::Service { name, min } => observe_service(agent, name, min).await?,
+            Condition::Service { name, tags, min } => observe_service(agent, name, tags, min).await?,
         })
     }
 }
@@ -176,7 +178,10 @@ impl fmt::Display for Condition<'_> {
             Condition::State { key, node, expected } => write!(f, "{} to {expected}", state_key(key, node)),
             Condition::Replicas(min) => write!(f, "at least {}", kv::counted(min, "replica")),
             Condition::RingMembers(min) => write!(f, "at least {}", kv::counted(min, "ready ring member")),
-            Condition::Service { name, min } => write!(f, "at least {} of {name}", kv::counted(min, "passing instance")),
+            Condition::Service { name, tags, min } => {
+                let tagged = if tags.is_empty() { String::new() } else { format!(" tagged {}", tags.join(", ")) };
+                write!(f, "at least {} of {name}{tagged}", kv::counted(min, "passing instance"))
+            }
         }
     }
 }
@@ -229,8 +234,9 @@ async fn observe_health(agent: &Followed, passes: fn(&Health) -> bool, adjective
 }
 
 /// Counts the passing instances. If there are too few, the observation includes the reason of another one.
-async fn observe_service(agent: &Followed, name: &str, min: u64) -> Result<Observation, Failure> {
-    let Instances { stale, instances, .. } = get(agent, &service::path(name)).await?.decode()?;
+async fn observe_service(agent: &Followed, name: &str, tags: &[String], min: u64) -> Result<Observation, Failure> {
+    let selection = ServiceSelection { tags: tags.to_vec(), prefer_zone: false };
+    let Instances { stale, instances, .. } = get(agent, &service::listing(Some(name), &selection, None)).await?.decode()?;
     if stale {
         return Ok(Observation::unmet("the agent has lost all its peers, and its list is stale"));
     }

@@ -2,8 +2,10 @@
 
 use super::session::{Session, unavailable};
 use super::{COALESCE_INTERVAL, Publisher, REFRESH_INTERVAL};
+use crate::cli::ServiceSelection;
 use crate::client::follow::ProcessId;
 use crate::client::http::EventStream;
+use crate::client::service;
 use crate::client::{AGENT_STOPPED, Failure, HEALTH_PATH, members};
 use bruit::Filter;
 use bruit_api::activity::ActivityKind;
@@ -53,7 +55,7 @@ impl EarlierCluster {
 enum Subject<'a> {
     Members { status: Option<&'a str> },
     Ring,
-    Service(&'a str),
+    Service(&'a str, &'a ServiceSelection),
 }
 
 impl<'a> Source<'a> {
@@ -65,8 +67,8 @@ impl<'a> Source<'a> {
         Source { subject: Subject::Ring, filter, earlier: None }
     }
 
-    pub(super) fn service(name: &'a str) -> Source<'a> {
-        Source { subject: Subject::Service(name), filter: Filter::all(), earlier: None }
+    pub(super) fn service(name: &'a str, selection: &'a ServiceSelection) -> Source<'a> {
+        Source { subject: Subject::Service(name, selection), filter: Filter::all(), earlier: None }
     }
 
     /// Publishes snapshots for as long as the agent can be relied on.
@@ -80,8 +82,8 @@ impl<'a> Source<'a> {
     }
 
     async fn read(&mut self, session: &Session<'_>) -> Result<Value, Failure> {
-        if let Subject::Service(name) = self.subject {
-            return self.read_service(session, name).await;
+        if let Subject::Service(name, selection) = self.subject {
+            return self.read_service(session, &service::listing(Some(name), selection, Some("healthy=true"))).await;
         }
         // The agent may become synced, or cease to be, while the data is read. So it is checked before and after.
         check_synced(&session.get(HEALTH_PATH).await?)?;
@@ -102,12 +104,17 @@ impl<'a> Source<'a> {
     }
 
     /// The agent itself refuses the request until it is synced.
-    async fn read_service(&mut self, session: &Session<'_>, name: &str) -> Result<Value, Failure> {
+    async fn read_service(&mut self, session: &Session<'_>, path: &str) -> Result<Value, Failure> {
         let members: Vec<Member> = session.get("/v1/members").await?;
-        let listing: Instances = session.get(&format!("/v1/services/{name}?healthy=true")).await?;
+        let listing: Instances = session.get(path).await?;
         self.check_same_cluster(session, &members).await?;
-        let describe = |i: &Instance| json!({ "node": i.node, "address": i.address, "port": i.port, "tags": i.tags });
-        Ok(listing.instances.iter().map(describe).collect())
+        let describe = |Instance { node, id, address, addresses, port, weight, tags, meta, .. }| {
+            json!({
+                "node": node, "id": id, "address": address, "addresses": addresses, "port": port, "weight": weight, "tags": tags,
+                "meta": meta,
+            })
+        };
+        Ok(listing.instances.into_iter().map(Instance::completed).map(describe).collect())
     }
 
     /// Rejects the view of an agent that has started a new cluster by itself. It could not tell the loss of its disk from a first
@@ -146,7 +153,13 @@ impl<'a> Source<'a> {
         use ActivityKind::{Changed, Dead, Isolated, Lagged, Left, State, StateRemoved, Up};
         match (ActivityKind::from(event["kind"].as_str().unwrap_or_default()), &self.subject) {
             (Up | Dead | Left | Changed | Isolated | Lagged, _) | (State | StateRemoved, Subject::Ring) => true,
-            (State | StateRemoved, Subject::Service(name)) => event["key"] == format!("@{name}"),
+            (State | StateRemoved, Subject::Service(name, _)) => {
+                // The key of an instance with an id does not name its service.
+                event["key"]
+                    .as_str()
+                    .and_then(|key| key.strip_prefix('@'))
+                    .is_some_and(|key| key == *name || key.starts_with(':'))
+            }
             _ => false,
         }
     }

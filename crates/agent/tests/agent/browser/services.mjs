@@ -31,8 +31,11 @@ test("the view follows registrations, failures and crashes", async () => {
   await page.click("tr[data-id=web] td");
   await untilText(page, VIEW, /failing\s+127.0.0.1:8080\s+<img src=x[^]*passing\s+127.0.0.1:8081\s+note=<img src=x/);
   assert.equal(new URL(page.url()).hash, "#services?service=web");
+  service("a", "add", "web", "--id", MARKUP, "--address", "web-2.example.org", "--port", "80", "--weight", "5", "--tag", "canary");
+  await untilText(page, VIEW, /<img src=x[^]*passing\s+web-2.example.org:80\s+weight 5\s+canary\s/);
   await assertPresentable(page);
   await shot(page, "service-instances");
+  service("a", "rm", MARKUP);
   await second.stop();
   await untilText(page, `${VIEW} tr[data-id=b]`, /^b\s+dead\s[^]*the node is/);
   await page.goBack();
@@ -69,7 +72,7 @@ test("10,000 services or instances are paged, with failures first", async () => 
   const services = numbers.map((i) => ({ name: `s${i}`, healthy: i === 7_000 ? 0 : 1, instances: 1 }));
   const instances = numbers.map((i) => {
     const health = i === 1_234 ? { status: "draining", healthy: false } : { status: "passing", healthy: true };
-    return { node: `node-${i}`, address: `fd00::${i}`, port: 80, tags: { rack: `r${i % 40}` }, ...health };
+    return { service: "s7000", id: "s7000", weight: 1, node: `node-${i}`, address: `fd00::${i}`, port: 80, tags: { rack: `r${i % 40}` }, ...health };
   });
   const prepare = async (page) => {
     await page.route("**/v1/services", (route) => route.fulfill({ json: { stale: false, services } }));

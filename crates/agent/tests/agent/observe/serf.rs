@@ -5,7 +5,7 @@ mod peer;
 use crate::debian::{have, skipped};
 use crate::machine::{Agent, Machine, assert_exit, text};
 use crate::wait::{self, Deadline};
-use peer::{Peer, consul_program};
+use peer::Peer;
 use serde_json::{Value, json};
 use std::fs;
 
@@ -148,7 +148,7 @@ fn departed_members_are_listed_after_memberlist_has_dropped_them() {
 
 #[test]
 fn view_agrees_with_consul() {
-    let Ok(consul) = consul_program().inspect_err(|why| skipped("a test against Consul", why)) else { return };
+    let Ok(consul) = crate::conda::program("consul").inspect_err(|why| skipped("a test against Consul", why)) else { return };
     let machine = Machine::new();
     let server = Peer::consul(&machine, &consul, "a", &["-encrypt", KEYS[2], "-server", "-bootstrap"]);
     let keyring = machine.path("a/serf/local.keyring");

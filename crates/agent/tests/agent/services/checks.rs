@@ -19,7 +19,8 @@ fn an_http_check_survives_a_misbehaving_server_and_follows_no_redirect() {
         let url = format!("http://localhost:{}/health?full=1", server.at.port());
         run(&machine, &format!("service add web --port 80 --check-http {url} --interval 100ms --timeout {timeout}"), 0)
     };
-    add("1m");
+    // A body that never ends delays the next check by the timeout.
+    add("5s");
     for (response, expected) in [
         ("HTTP/1.1 302 Found\r\nLocation: /moved\r\n\r\n".into(), "failing: HTTP 302 (redirects are not followed)"),
         (format!("HTTP/1.1 200 OK\r\nX: {}\r\n\r\n", "x".repeat(300_000)), "failing: invalid HTTP response"),
@@ -90,6 +91,7 @@ fn an_https_check_verifies_the_certificate_unless_told_not_to() {
     for (name, check, expected) in [
         ("valid", format!("localhost:{}", trusted.at.port()), "passing"),
         ("name", trusted.at.to_string(), "failing: TLS certificate is for another name"),
+        ("sni", format!("{} --tls-server-name localhost", trusted.at), "passing"),
         ("issuer", format!("localhost:{}", untrusted.at.port()), "failing: TLS certificate is not trusted"),
         ("skipped", format!("{} --tls-skip-verify", untrusted.at), "passing"),
     ] {
@@ -147,6 +149,10 @@ fn a_registered_check_stops_connecting_when_the_node_loses_the_address() {
     let remove = format!("-n -t {} ip address del 192.0.2.1/32 dev lo", agent.child.id());
     debian::run(Command::new("nsenter").args(remove.split(' '))).expect("the address is removed");
     wait_for(&machine, "web", "failing: the target is not an address of this node");
+    configure(&machine, "check_networks = ['192.0.2.0/24']");
+    run(&machine, "reload", 0);
+    wait_for(&machine, "web", "passing");
+    run(&machine, &add("192.0.2.2"), 0);
 }
 
 #[test]

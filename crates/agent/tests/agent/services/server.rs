@@ -15,8 +15,8 @@ pub(super) struct Server {
 
 struct State {
     response: String,
-    /// The first line of each request.
-    requests: Vec<String>,
+    /// The lines of each request's head.
+    requests: Vec<Vec<String>>,
 }
 
 impl Server {
@@ -42,7 +42,12 @@ impl Server {
         self.state.lock().unwrap().response = response.into();
     }
 
+    /// Returns the first line of each request.
     pub(super) fn requests(&self) -> Vec<String> {
+        self.heads().into_iter().map(|head| head[0].clone()).collect()
+    }
+
+    pub(super) fn heads(&self) -> Vec<Vec<String>> {
         self.state.lock().unwrap().requests.clone()
     }
 }
@@ -53,7 +58,7 @@ fn serve(stream: impl Read + Write, state: &Weak<Mutex<State>>) -> Option<()> {
     let response = {
         let state = state.upgrade()?;
         let mut state = state.lock().unwrap();
-        state.requests.push(head.first()?.clone());
+        state.requests.push(Some(head).filter(|head| !head.is_empty())?);
         state.response.clone()
     };
     stream.get_mut().write_all(response.as_bytes()).ok()?;

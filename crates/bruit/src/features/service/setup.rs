@@ -27,7 +27,7 @@ struct StaleFor(Duration);
 impl FeatureSettings {
     pub(crate) fn add_service(&mut self, service: Service) {
         let mut initial = self.get::<Initial>().cloned().unwrap_or_default();
-        initial.0.retain(|other| other.name() != service.name());
+        initial.0.retain(|other| other.id() != service.id());
         initial.0.push(service);
         self.set(initial);
         self.set(Required);
@@ -40,7 +40,7 @@ impl FeatureSettings {
 }
 
 impl Builder {
-    /// Adds a [service](crate::service) that the node offers from its start, or replaces the one with the same name. If the node
+    /// Adds a [service](crate::service) that the node offers from its start, or replaces the one with the same id. If the node
     /// restarts before it is declared dead, peers see no gap in such a service. This also enables [`state`](Builder::state).
     ///
     /// The node does not know the cluster yet, so [`MAX_INSTANCES`](crate::service::MAX_INSTANCES) is not checked.

@@ -1,7 +1,7 @@
 //! Watching the healthy instances of a service.
 
 use super::setup::CatalogReceiver;
-use super::{Resolved, ServiceError};
+use super::{Lookup, Resolved, ServiceError};
 use crate::runtime::request::ChangeWaiter;
 use futures_core::Stream;
 use std::future::poll_fn;
@@ -11,15 +11,15 @@ use std::task::{Context, Poll, ready};
 /// A [`Stream`] of the healthy instances of a service, returned by [`Services::watch`](super::Services::watch).
 #[must_use = "a watch does nothing unless it is polled"]
 pub struct ServiceWatch {
-    name: String,
+    lookup: Lookup,
     catalog: Result<CatalogReceiver, ServiceError>,
     waiter: ChangeWaiter,
     last_returned: Result<Resolved, ServiceError>,
 }
 
 impl ServiceWatch {
-    pub(super) fn new(name: &str, catalog: Result<CatalogReceiver, ServiceError>) -> ServiceWatch {
-        ServiceWatch { name: name.into(), catalog, waiter: ChangeWaiter::default(), last_returned: Err(ServiceError::NotSynced) }
+    pub(super) fn new(lookup: Lookup, catalog: Result<CatalogReceiver, ServiceError>) -> ServiceWatch {
+        ServiceWatch { lookup, catalog, waiter: ChangeWaiter::default(), last_returned: Err(ServiceError::NotSynced) }
     }
 
     /// Returns the healthy instances: as soon as the node is synced, and then whenever they or their staleness change. Changes
@@ -48,7 +48,7 @@ impl Stream for ServiceWatch {
         };
         while receiver.has_changed().is_ok() {
             let catalog = receiver.borrow_and_update().clone();
-            let current = catalog.map(|catalog| Resolved::new(&catalog, &this.name)).ok_or(ServiceError::NotSynced);
+            let current = catalog.map(|catalog| Resolved::new(&catalog, &this.lookup)).ok_or(ServiceError::NotSynced);
             if current != this.last_returned {
                 this.last_returned = current.clone();
                 return Poll::Ready(Some(current));
@@ -61,6 +61,6 @@ impl Stream for ServiceWatch {
 
 impl std::fmt::Debug for ServiceWatch {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "ServiceWatch({:?})", self.name)
+        write!(f, "ServiceWatch({:?})", self.lookup.selector.service())
     }
 }

@@ -1,4 +1,4 @@
-//! TLS and bearer tokens on `--http`.
+//! TLS and bearer tokens on `--http` and `--consul`.
 
 mod certificate;
 mod expiry;
@@ -56,14 +56,14 @@ fn apply(http: &Http, settings: &Settings) {
 }
 
 fn check(health: &mut Health, agent: &Agent) {
-    if let Some(certificate) = agent.http.certificate.borrow().as_ref().filter(|_| agent.http.address.is_some()) {
+    if let Some(certificate) = agent.http.certificate.borrow().as_ref().filter(|_| agent.http.is_listening) {
         let problem = expiry::refusal(certificate).map(|finding| format!("{}; {}", finding.message, finding.remedy));
         health.report(HealthCheck::Certificate, problem);
     }
 }
 
 fn metrics(page: &mut Exposition, agent: &Agent) {
-    let help = "Requests on the HTTP listener that were refused, by status.";
+    let help = "Requests on the HTTP listeners that were refused, by status.";
     page.counters("http_denied_total", help, "status", agent.http.access.refusals());
     let expiry = agent.http.certificate.borrow().as_ref().map(Certificate::expiry);
     let sample = expiry.map(|at| (String::new(), at.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()));

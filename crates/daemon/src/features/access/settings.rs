@@ -2,7 +2,7 @@
 
 use super::{certificate, expiry, requires_token, tokens};
 use crate::settings::Shape::{Tables, Text, Word};
-use crate::settings::value::choice;
+use crate::settings::value::{choice, first_text};
 use crate::settings::{Fault, Location, Setting, Settings, Values, fault, is_loopback, read};
 use bruit_http::{Certificate, Token};
 use std::collections::BTreeMap;
@@ -14,16 +14,16 @@ pub(super) const SETTINGS: &[Setting] = &[
     Setting::new("tls_cert", Text, |s, v| read::path(v, "a certificate").map(|x| s.edit::<AccessSettings>().tls_cert = Some(x)))
         .flag("--tls-cert", "FILE").takes("a path").reloads(reload)
         .compares(|s, new| s.get::<AccessSettings>().certificate == new.get::<AccessSettings>().certificate)
-        .help("PEM file with the certificate chain with which --http serves TLS. A reload reads it again"),
+        .help("PEM file with the certificate chain with which --http and --consul serve TLS. A reload reads it again"),
     Setting::new("tls_key", Text, |s, v| read::path(v, "a private key").map(|x| s.edit::<AccessSettings>().tls_key = Some(x)))
         .flag("--tls-key", "FILE").takes("a path").reloads(reload)
         .help("PEM file with the private key of that certificate"),
     Setting::new("http_auth", Word, |s, v| choice(v, &AUTH_MODES).map(|x| s.edit::<AccessSettings>().http_auth = Some(x)))
         .flag("--http-auth", "MODE").takes("`require`, `off`").reloads(reload)
-        .help("Whether --http requires a token: require (the default if there are tokens) or off"),
+        .help("Whether --http and --consul require a token: require (the default if there are tokens) or off"),
     Setting::new("tokens", Tables(&tokens::TABLES), |s, v| tokens::add(&mut s.edit::<AccessSettings>().tokens, v))
         .takes("a table for each token").reloads(reload)
-        .help("Bearer tokens that --http accepts, each with its hash and scopes. Create one with `bruit tokens generate`"),
+        .help("Bearer tokens that --http and --consul accept, each with its hash and scopes. Create one with `bruit tokens generate`"),
 ];
 
 /// The values of `http_auth`.
@@ -77,7 +77,9 @@ pub(super) fn errors(settings: &Settings, values: &Values) -> Vec<Fault> {
 
 pub(super) fn warnings(settings: &Settings, values: &Values) -> Vec<Fault> {
     let access = settings.get::<AccessSettings>();
-    let mut warnings = Vec::from_iter(exposure(settings, values));
+    let listeners = values.iter().filter(|(setting, _)| setting.is_api);
+    let mut warnings: Vec<Fault> =
+        listeners.filter_map(|(setting, value)| exposure(settings, values, setting, first_text(&value.texts))).collect();
     if access.was_required && access.tokens.is_empty() && access.http_auth.is_none() {
         warnings.push(Fault {
             message: "the last token was removed: --http refuses every request for data now, but would accept it after a restart"
@@ -96,15 +98,18 @@ pub(super) fn warnings(settings: &Settings, values: &Values) -> Vec<Fault> {
 }
 
 /// Returns the warning for a listener beyond loopback that lacks tokens or TLS.
-fn exposure(settings: &Settings, values: &Values) -> Option<Fault> {
-    let address = settings.http.as_deref().filter(|http| http.rsplit_once(':').is_some_and(|(host, _)| !is_loopback(host)))?;
+fn exposure(settings: &Settings, values: &Values, listener: &Setting, address: &str) -> Option<Fault> {
+    address.rsplit_once(':').filter(|(host, _)| !is_loopback(host))?;
+    let (flag, _) = listener.flag?;
     if !requires_token(settings) {
-        let message = format!(
-            "--http {address} has no tokens: anyone who can reach it can read the whole key-value store, the members and their \
-             tags, endpoint state, events, the settings and decrypted packets"
-        );
-        return Some(fault(values, "http", message, &format!("use --metrics for Prometheus and probes, or {ADD_TOKEN}")));
+        let data = match listener.name {
+            "http" => "the members and their tags, endpoint state, events, the settings and decrypted packets",
+            _ => "the services, and the members and their tags",
+        };
+        let message =
+            format!("{flag} {address} has no tokens: anyone who can reach it can read the whole key-value store, {data}");
+        return Some(fault(values, listener.name, message, &format!("use --metrics for Prometheus and probes, or {ADD_TOKEN}")));
     }
-    let message = format!("--http {address} has no certificate, so it refuses the tokens of all other machines");
-    settings.get::<AccessSettings>().tls_cert.is_none().then(|| fault(values, "http", message, "set tls_cert and tls_key"))
+    let message = format!("{flag} {address} has no certificate, so it refuses the tokens of all other machines");
+    settings.get::<AccessSettings>().tls_cert.is_none().then(|| fault(values, listener.name, message, "set tls_cert and tls_key"))
 }

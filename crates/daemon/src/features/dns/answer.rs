@@ -1,15 +1,17 @@
 //! Computes the response to a request, without I/O.
 
-use super::directory::{Directory, Endpoint};
+use super::directory::{Addresses, Directory, Endpoint};
 use super::request::Request;
 use super::response::{ExtendedError, Response, Summary, Transport};
 use super::zone::{Entry, Zone};
 use bruit::proto::Rng;
+use bruit::service::Selector;
 use hickory_proto::op::{Header, MessageType, OpCode, ResponseCode};
-use hickory_proto::rr::rdata::{NS, SRV};
+use hickory_proto::rr::rdata::{CNAME, NS, SRV};
 use hickory_proto::rr::{DNSClass, RData, RecordType};
 use hickory_proto::serialize::binary::{BinDecodable, BinDecoder};
 use std::collections::HashSet;
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::IpAddr;
 
 /// The reason that a message gets no response.
@@ -38,13 +40,16 @@ pub(super) fn answer<D: Directory>(
     if header.message_type == MessageType::Response {
         return Err(Ignored::Response);
     }
-    // A malformed request is treated as one without a question.
-    let request = Request::read(&header, &mut decoder).unwrap_or_default();
-    let start = |buffer, status| Response::new(buffer, (&header, &request), transport, zone.ttl, status);
+    let request = Request::read(&header, &mut decoder);
+    let mut respond = |status, fill: &mut dyn FnMut(&mut Response<'_>)| {
+        let mut response = Response::new(buffer, (&header, &request), transport, zone.ttl, status);
+        fill(&mut response);
+        response.finish()
+    };
     let (question, directory) = match (refusal(&header, &request, zone), &request.question, directory) {
-        (Some(status), _, _) => return Ok(start(buffer, status).finish()),
-        (None, None, _) => return Ok(start(buffer, (ResponseCode::FormErr, None)).finish()),
-        (None, _, None) => return Ok(start(buffer, (ResponseCode::ServFail, Some(ExtendedError::NotReady))).finish()),
+        (Some(status), _, _) => return Ok(respond(status, &mut |_| {})),
+        (None, None, _) => return Ok(respond((ResponseCode::FormErr, None), &mut |_| {})),
+        (None, _, None) => return Ok(respond((ResponseCode::ServFail, Some(ExtendedError::NotReady)), &mut |_| {})),
         (None, Some(question), Some(directory)) => (question, directory),
     };
     let entry = zone.find(question.name(), directory);
@@ -52,14 +57,23 @@ pub(super) fn answer<D: Directory>(
         Some(_) => (ResponseCode::NoError, ExtendedError::StaleAnswer),
         None => (ResponseCode::NXDomain, ExtendedError::StaleNxDomain),
     };
-    let mut response = start(buffer, (code, directory.is_stale().then_some(if_stale)));
-    if let Some(entry) = entry {
-        add_records(&mut response, entry, question.query_type(), zone, directory, rng);
-    }
-    if !response.has_answers() {
-        response.add_authority(&zone.domain, &zone.soa());
-    }
-    Ok(response.finish())
+    let status = (code, directory.is_stale().then_some(if_stale));
+    let records = Records { wanted: question.query_type(), zone, directory };
+    let summary = respond(status, &mut |response| {
+        if let Some(entry) = &entry {
+            records.add(response, entry, rng);
+        }
+        if !response.has_answers() {
+            response.add_authority(&zone.domain, &zone.soa());
+        }
+    });
+    Ok(match &entry {
+        // HAProxy ignores the truncation flag, and would replace servers whenever it got another random selection.
+        Some(Entry::Service(selector)) if summary.is_truncated && records.wanted == RecordType::SRV && records.any(selector) => {
+            respond(status, &mut |response| records.add_locations(response, records.in_stable_order(selector)))
+        }
+        _ => summary,
+    })
 }
 
 /// Returns the error for a request that this server never answers.
@@ -77,32 +91,101 @@ fn refusal(header: &Header, request: &Request, zone: &Zone) -> Option<Status> {
     matches!(question.query_type(), RecordType::AXFR | RecordType::IXFR).then_some((ResponseCode::NotImp, None))
 }
 
-fn add_records<D: Directory>(
-    response: &mut Response<'_>,
-    entry: Entry<'_, D>,
+/// The source of the records of one type.
+struct Records<'a, D> {
     wanted: RecordType,
-    zone: &Zone,
-    directory: &D,
-    rng: &mut Rng,
-) {
-    match (entry, wanted) {
-        (Entry::Apex, RecordType::SOA | RecordType::ANY) => _ = response.add_answer(&zone.soa()),
-        (Entry::Apex, RecordType::NS) => {
-            response.add_answer(&RData::NS(NS(zone.name_server())));
-            response.add_additional(&zone.name_server(), &zone.server.into());
+    zone: &'a Zone,
+    directory: &'a D,
+}
+
+impl<'a, D: Directory> Records<'a, D> {
+    fn add(&self, response: &mut Response<'_>, entry: &'a Entry, rng: &mut Rng) {
+        let zone = self.zone;
+        match (entry, self.wanted) {
+            (Entry::Apex, RecordType::SOA | RecordType::ANY) => _ = response.add_answer(&zone.soa()),
+            (Entry::Apex, RecordType::NS) => {
+                response.add_answer(&RData::NS(NS(zone.name_server())));
+                response.add_additional(&zone.name_server(), &zone.server.into());
+            }
+            (Entry::Host(addresses), _) => add_addresses(response, self.wanted_of(*addresses)),
+            (Entry::Service(selector), RecordType::SRV) => self.add_locations(response, self.in_random_order(selector, rng)),
+            (Entry::Service(selector), RecordType::A | RecordType::AAAA | RecordType::ANY | RecordType::CNAME) => {
+                // Most clients ask for both address families. For the one that is absent, a scan is cheaper than a shuffle.
+                if self.endpoints(selector).any(|endpoint| self.wanted_of(endpoint.addresses).next().is_some()) {
+                    let endpoints = self.in_random_order(selector, rng);
+                    add_addresses(response, endpoints.flat_map(|endpoint| self.wanted_of(endpoint.addresses)));
+                } else if self.endpoints(selector).all(|endpoint| endpoint.host_name.is_some())
+                    && let Some(endpoint) = self.in_random_order(selector, rng).next()
+                {
+                    self.add_alias(response, endpoint);
+                }
+            }
+            _ => {}
         }
-        (Entry::Host(address), _) if is_wanted(address, wanted) => _ = response.add_answer(&address.into()),
-        (Entry::Service(instances), RecordType::SRV) => {
-            add_locations(response, shuffled(instances, rng).filter_map(D::endpoint), zone, directory);
-        }
-        (Entry::Service(instances), RecordType::A | RecordType::AAAA | RecordType::ANY) => {
-            let address = |instance: &D::Instance| Some(D::endpoint(instance)?.address).filter(|it| is_wanted(*it, wanted));
-            // Most clients ask for both address families. For the one that is absent, a scan is cheaper than a shuffle.
-            if instances.iter().any(|instance| address(instance).is_some()) {
-                add_addresses(response, shuffled(instances, rng).filter_map(address));
+    }
+
+    fn wanted_of(&self, addresses: Addresses) -> impl Iterator<Item = IpAddr> {
+        addresses.into_iter().flatten().filter(|address| is_wanted(*address, self.wanted))
+    }
+
+    /// Returns the selected healthy instances.
+    fn endpoints(&self, selector: &'a Selector) -> impl Iterator<Item = Endpoint<'a>> {
+        let is_selected = self.directory.predicate(selector);
+        self.directory.instances(selector.service()).iter().filter(move |instance| is_selected(instance)).filter_map(D::endpoint)
+    }
+
+    fn any(&self, selector: &'a Selector) -> bool {
+        self.endpoints(selector).next().is_some()
+    }
+
+    fn in_random_order(&self, selector: &'a Selector, rng: &mut Rng) -> impl Iterator<Item = Endpoint<'a>> {
+        let is_selected = self.directory.predicate(selector);
+        let instances = shuffled(self.directory.instances(selector.service()), rng);
+        instances.filter(move |instance| is_selected(instance)).filter_map(D::endpoint)
+    }
+
+    /// The order differs between agents, and a change of one instance does not move the others.
+    fn in_stable_order(&self, selector: &'a Selector) -> impl Iterator<Item = Endpoint<'a>> {
+        let mut endpoints: Vec<Endpoint<'a>> = self.endpoints(selector).collect();
+        endpoints.sort_by_cached_key(|endpoint| {
+            let mut hasher = DefaultHasher::new();
+            (self.zone.seed, Endpoint { weight: 0, ..*endpoint }).hash(&mut hasher);
+            hasher.finish()
+        });
+        endpoints.into_iter()
+    }
+
+    /// Adds an alias for an instance with a host name. A name that has an alias can have no other record, nor a second alias.
+    fn add_alias(&self, response: &mut Response<'_>, endpoint: Endpoint<'_>) {
+        let target = self.zone.target(endpoint, self.directory);
+        if response.add_answer(&RData::CNAME(CNAME(target.clone()))) {
+            for address in self.wanted_of(self.zone.addresses_of(&target, self.directory)) {
+                response.add_alias_answer(&target, &address.into());
             }
         }
-        _ => {}
+    }
+
+    /// Adds distinct SRV records until the response is full, and then the addresses of their targets if there is room.
+    fn add_locations(&self, response: &mut Response<'_>, endpoints: impl Iterator<Item = Endpoint<'a>>) {
+        let mut seen = HashSet::new();
+        let mut glue = Vec::new();
+        for endpoint in endpoints {
+            let target = self.zone.target(endpoint, self.directory);
+            if !seen.insert((target.clone(), endpoint.port)) {
+                continue;
+            }
+            if !response.add_answer(&RData::SRV(SRV::new(1, endpoint.weight, endpoint.port, target.clone()))) {
+                return;
+            }
+            let addresses = endpoint.host_name.map_or(endpoint.addresses, |_| self.zone.addresses_of(&target, self.directory));
+            glue.push((target, addresses));
+        }
+        let mut seen = HashSet::new();
+        for (target, addresses) in glue.iter().filter(|(target, _)| seen.insert(target)) {
+            if !addresses.iter().flatten().all(|address| response.add_additional(target, &(*address).into())) {
+                break;
+            }
+        }
     }
 }
 
@@ -115,32 +198,6 @@ fn add_addresses(response: &mut Response<'_>, addresses: impl Iterator<Item = Ip
     let mut seen = HashSet::new();
     for address in addresses {
         if seen.insert(address) && !response.add_answer(&address.into()) {
-            break;
-        }
-    }
-}
-
-/// Adds distinct SRV records until the response is full, and then the addresses of their targets if there is room.
-fn add_locations<'a>(
-    response: &mut Response<'_>,
-    endpoints: impl Iterator<Item = Endpoint<'a>>,
-    zone: &Zone,
-    directory: &impl Directory,
-) {
-    let (mut seen, mut glue) = (HashSet::new(), Vec::new());
-    for endpoint in endpoints {
-        let target = zone.target(endpoint, directory);
-        if !seen.insert((target.clone(), endpoint.port)) {
-            continue;
-        }
-        if !response.add_answer(&RData::SRV(SRV::new(1, 1, endpoint.port, target.clone()))) {
-            return;
-        }
-        glue.push((target, endpoint.address));
-    }
-    let mut seen = HashSet::new();
-    for (target, address) in &glue {
-        if seen.insert(target) && !response.add_additional(target, &(*address).into()) {
             break;
         }
     }

@@ -1,14 +1,26 @@
 //! What the DNS server needs from the service catalog. Tests supply a catalog of their own.
 
-use bruit::service::{Catalog, Instance};
+use bruit::Tags;
+use bruit::service::{Address, Catalog, Instance, Selector};
 use std::net::IpAddr;
 
+/// The addresses of a node or an instance: at most one of each family.
+pub(super) type Addresses = [Option<IpAddr>; 2];
+
 /// A healthy instance of a service.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Hash)]
 pub(super) struct Endpoint<'a> {
     pub(super) node: &'a str,
-    pub(super) address: IpAddr,
+    pub(super) addresses: Addresses,
+    /// The host name of an instance that has no addresses.
+    pub(super) host_name: Option<&'a str>,
     pub(super) port: u16,
+    pub(super) weight: u16,
+}
+
+fn collect(addresses: impl Iterator<Item = IpAddr>) -> Addresses {
+    let mut addresses = addresses.map(|address| address.to_canonical());
+    [addresses.next(), addresses.next()]
 }
 
 /// A snapshot of the cluster's services and nodes.
@@ -20,8 +32,11 @@ pub(super) trait Directory {
     fn instances(&self, service: &str) -> &[Self::Instance];
     /// Returns `None` if the instance is not healthy.
     fn endpoint(instance: &Self::Instance) -> Option<Endpoint<'_>>;
-    /// Returns the address of a live node, whose name is compared without regard to case.
-    fn node_address(&self, name: &str) -> Option<IpAddr>;
+    fn tags(instance: &Self::Instance) -> &Tags;
+    /// Returns the test of whether an instance is selected.
+    fn predicate<'a>(&'a self, selector: &'a Selector) -> impl Fn(&Self::Instance) -> bool;
+    /// Returns the addresses of a live node, whose name is compared without regard to case.
+    fn node_addresses(&self, name: &str) -> Addresses;
     /// Returns the names of the live nodes.
     fn nodes(&self) -> impl Iterator<Item = &str>;
 }
@@ -38,12 +53,25 @@ impl Directory for Catalog {
     }
 
     fn endpoint(instance: &Instance) -> Option<Endpoint<'_>> {
-        let endpoint = || Endpoint { node: instance.node(), address: instance.address().to_canonical(), port: instance.port() };
-        instance.is_healthy().then(endpoint)
+        instance.is_healthy().then(|| Endpoint {
+            node: instance.node(),
+            addresses: collect(instance.addresses()),
+            host_name: if let Some(Address::Name(name)) = instance.definition().address() { Some(name) } else { None },
+            port: instance.port(),
+            weight: instance.weight(),
+        })
     }
 
-    fn node_address(&self, name: &str) -> Option<IpAddr> {
-        Catalog::node_address(self, name).map(|address| address.to_canonical())
+    fn tags(instance: &Instance) -> &Tags {
+        instance.tags()
+    }
+
+    fn predicate<'a>(&'a self, selector: &'a Selector) -> impl Fn(&Instance) -> bool {
+        selector.predicate(self)
+    }
+
+    fn node_addresses(&self, name: &str) -> Addresses {
+        collect(Catalog::node_addresses(self, name))
     }
 
     fn nodes(&self) -> impl Iterator<Item = &str> {

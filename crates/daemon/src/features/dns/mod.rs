@@ -3,6 +3,7 @@
 //! [`answer`] turns a request into a response without I/O, and [`server`] runs it on the sockets.
 
 mod answer;
+mod datagram;
 mod directory;
 mod metrics;
 mod request;

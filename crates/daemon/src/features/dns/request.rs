@@ -24,37 +24,49 @@ pub(super) struct ClientEdns {
 }
 
 impl Request {
-    /// Returns `None` if the request is malformed.
-    pub(super) fn read(header: &Header, decoder: &mut BinDecoder<'_>) -> Option<Request> {
+    /// Reads a request. A malformed one has no question, but keeps its OPT record if that can be found (RFC 6891, section 7).
+    pub(super) fn read(header: &Header, decoder: &mut BinDecoder<'_>) -> Request {
+        let mut request = Request::default();
+        if request.read_sections(header, decoder) != Some(true) {
+            request.question = None;
+        }
+        request
+    }
+
+    /// Returns whether the sections follow the rules, or `None` if they cannot be decoded.
+    fn read_sections(&mut self, header: &Header, decoder: &mut BinDecoder<'_>) -> Option<bool> {
         let counts = &header.counts;
         let before_additionals = u32::from(counts.answers) + u32::from(counts.authorities);
         let records = before_additionals + u32::from(counts.additionals);
-        if counts.queries > 1 || records > MAX_RECORDS {
+        if u32::from(counts.queries) > MAX_RECORDS {
             return None;
         }
-        let question = (counts.queries == 1).then(|| Query::read(decoder)).transpose().ok()?;
-        let mut edns = None;
-        for index in 0..records {
-            if let Some((owner, found)) = read_record(decoder).ok()? {
-                if edns.is_some() || !owner.is_root() || index < before_additionals {
-                    return None;
-                }
-                edns = Some(found);
-            }
+        for _ in 0..counts.queries {
+            self.question = Some(Query::read(decoder).ok()?);
         }
-        Some(Request { question, edns })
+        let mut is_valid = counts.queries <= 1 && records <= MAX_RECORDS;
+        for index in 0..records.min(MAX_RECORDS) {
+            if let Some((owner, found)) = read_record(decoder).ok()? {
+                is_valid &= self.edns.is_none() && owner.is_root() && index >= before_additionals;
+                self.edns.get_or_insert(found);
+            }
+            skip_data(decoder).ok()?;
+        }
+        Some(is_valid)
     }
 }
 
-/// Reads a record, and returns it if it is an OPT record.
-///
-/// The record's data is skipped: no option changes the response, and hickory logs a warning for each malformed one, with which
-/// a client could flood the log.
+/// Skips the data of a record: no option changes the response, and hickory logs a warning for each malformed one, with which a
+/// client could flood the log.
+fn skip_data(decoder: &mut BinDecoder<'_>) -> Result<(), DecodeError> {
+    let length = decoder.read_u16()?.unverified();
+    decoder.read_slice(length.into()).map(drop)
+}
+
+/// Reads the fields of a record that precede its data, and returns them if it is an OPT record.
 fn read_record(decoder: &mut BinDecoder<'_>) -> Result<Option<(Name, ClientEdns)>, DecodeError> {
     let (owner, record_type) = (Name::read(decoder)?, RecordType::read(decoder)?);
     let max_payload = decoder.read_u16()?.unverified();
     let [_, version, flags, _] = decoder.read_u32()?.unverified().to_be_bytes();
-    let length = decoder.read_u16()?.unverified();
-    decoder.read_slice(length.into())?;
     Ok((record_type == RecordType::OPT).then_some((owner, ClientEdns { max_payload, version, dnssec_ok: flags & 0x80 != 0 })))
 }

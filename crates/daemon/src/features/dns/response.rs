@@ -104,6 +104,12 @@ impl<'a> Response<'a> {
         fits
     }
 
+    /// Adds a record for the target of an alias in the answer, if it fits.
+    pub(super) fn add_alias_answer(&mut self, owner: &Name, data: &RData) {
+        let fits = self.add(Some(owner), data);
+        self.header.counts.answers += u16::from(fits);
+    }
+
     /// Adds an authority record. If it does not fit, marks the response as truncated.
     pub(super) fn add_authority(&mut self, owner: &Name, data: &RData) {
         let fits = self.add(Some(owner), data);

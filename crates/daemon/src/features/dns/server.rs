@@ -3,10 +3,12 @@
 //! The server has its own thread and reads snapshots of the catalog, so a flood of queries cannot delay gossip.
 
 use super::answer::answer;
+use super::datagram::{self, Socket};
 use super::metrics::Counters;
 use super::response::Transport;
 use super::zone::Zone;
 use super::{DnsSettings, LOG};
+use crate::features::consul;
 use crate::launch::Launch;
 use anyhow::{Context, Result};
 use bruit::Node;
@@ -14,13 +16,13 @@ use bruit::proto::Rng;
 use bruit::service::Services;
 use bruit_http::{ConnectionLimit, Permit, connections};
 use socket2::SockRef;
-use std::hash::{BuildHasher, RandomState};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, RandomState};
 use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream, UdpSocket};
+use tokio::net::{TcpListener, TcpStream};
 use tokio::task::yield_now;
 use tokio::time::{sleep, timeout};
 use tracing::info;
@@ -36,9 +38,23 @@ const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The delay after a socket fails, which usually means that the process is out of file descriptors or memory.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
+/// The sockets of one address.
+struct Sockets {
+    udp: std::net::UdpSocket,
+    tcp: std::net::TcpListener,
+}
+
+impl Sockets {
+    fn bind(at: &str) -> io::Result<Sockets> {
+        let tcp = std::net::TcpListener::bind(at)?;
+        tcp.set_nonblocking(true)?;
+        Ok(Sockets { udp: datagram::bind(tcp.local_addr()?)?, tcp })
+    }
+}
+
 /// The DNS server, which runs until the process exits.
 pub(crate) struct DnsServer {
-    address: SocketAddr,
+    addresses: Vec<SocketAddr>,
     zone: Mutex<Arc<Zone>>,
     /// Unset until the node has started.
     services: OnceLock<Services>,
@@ -49,53 +65,69 @@ impl DnsServer {
     /// Binds the sockets, if an address is configured. The server answers SERVFAIL until a node is [attached](Self::attach).
     pub(super) fn start(launch: &mut Launch) -> Result<()> {
         let settings = launch.settings.get::<DnsSettings>();
-        if let Some(at) = &settings.address {
-            launch.state.insert(DnsServer::bind(at, &settings).with_context(|| format!("cannot serve DNS at {at}"))?);
-        }
+        let bind = |at: &String| Sockets::bind(at).with_context(|| format!("cannot serve DNS at {at}"));
+        let sockets: Vec<Sockets> = settings.addresses.iter().map(bind).collect::<Result<_>>()?;
+        let addresses: Vec<SocketAddr> = sockets.iter().map(|sockets| sockets.tcp.local_addr()).collect::<io::Result<_>>()?;
+        let Some(first) = addresses.first() else { return Ok(()) };
+        let zone = Zone {
+            domain: settings.domain.clone(),
+            ttl: settings.ttl,
+            server: first.ip().to_canonical(),
+            datacenter: consul::datacenter(&launch.settings),
+            prefers_zone: settings.prefers_zone,
+            seed: 0,
+        };
+        let zone = Mutex::new(Arc::new(zone));
+        let server = Arc::new(DnsServer { addresses, zone, services: OnceLock::new(), counters: Counters::default() });
+        Arc::clone(&server).spawn(sockets).context("cannot start the DNS server")?;
+        launch.state.insert(server);
         Ok(())
     }
 
-    fn bind(at: &str, settings: &DnsSettings) -> io::Result<Arc<DnsServer>> {
-        let tcp = std::net::TcpListener::bind(at)?;
-        let address = tcp.local_addr()?;
-        let udp = std::net::UdpSocket::bind(address)?;
-        tcp.set_nonblocking(true)?;
-        udp.set_nonblocking(true)?;
-        let zone = Zone { domain: settings.domain.clone(), ttl: settings.ttl, server: address.ip().to_canonical() };
-        let (zone, services, counters) = (Mutex::new(Arc::new(zone)), OnceLock::new(), Counters::default());
-        let server = Arc::new(DnsServer { address, zone, services, counters });
-        let (shared, (report, started)) = (Arc::clone(&server), std::sync::mpsc::sync_channel(1));
+    fn spawn(self: Arc<Self>, sockets: Vec<Sockets>) -> io::Result<()> {
+        let (report, started) = std::sync::mpsc::sync_channel(1);
         std::thread::Builder::new().name("bruit-dns".into()).spawn(move || {
-            if let Err(error) = shared.run(udp, tcp, || _ = report.send(Ok(()))) {
+            if let Err(error) = self.run(sockets, || _ = report.send(Ok(()))) {
                 let _ = report.send(Err(error));
             }
         })?;
-        started.recv().map_err(io::Error::other)?.map(|()| server)
+        started.recv().map_err(io::Error::other)?
     }
 
     /// Serves on the current thread. Returns only if it fails before it has called `on_start`.
-    fn run(self: Arc<Self>, udp: std::net::UdpSocket, tcp: std::net::TcpListener, on_start: impl FnOnce()) -> io::Result<()> {
+    fn run(self: Arc<Self>, sockets: Vec<Sockets>, on_start: impl FnOnce()) -> io::Result<()> {
         tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
-            let (udp, tcp) = (UdpSocket::from_std(udp)?, TcpListener::from_std(tcp)?);
+            // Under a low limit on open files, leave most of them to gossip and the HTTP API.
+            let limit = ConnectionLimit::new(MAX_CONNECTIONS.min(connections().div_ceil(4)));
+            for Sockets { udp, tcp } in sockets {
+                tokio::spawn(Arc::clone(&self).accept(TcpListener::from_std(tcp)?, Arc::clone(&limit)));
+                tokio::spawn(Arc::clone(&self).serve_datagrams(Socket::new(udp)?));
+            }
             on_start();
-            tokio::spawn(Arc::clone(&self).accept(tcp));
-            self.serve_datagrams(udp).await;
-            Ok(())
+            std::future::pending().await
         })
     }
 
     /// Answers from the node's catalog from now on.
     pub(super) fn attach(&self, node: &Node) {
-        if let Some(advertised) = node.advertised().first().filter(|_| self.address.ip().is_unspecified()) {
-            Arc::make_mut(&mut self.zone()).server = advertised.ip().to_canonical();
+        let mut current = self.zone();
+        let zone = Arc::make_mut(&mut current);
+        if let Some(advertised) = node.advertised().first().filter(|_| zone.server.is_unspecified()) {
+            zone.server = advertised.ip().to_canonical();
         }
+        zone.seed = BuildHasherDefault::<DefaultHasher>::new().hash_one(node.name());
         self.services.get_or_init(|| node.services());
-        info!(target: LOG, address = %self.address, domain = %self.zone().domain, "serving DNS");
+        for address in &self.addresses {
+            info!(target: LOG, %address, domain = %zone.domain, "serving DNS");
+        }
     }
 
     pub(super) fn reconfigure(&self, settings: &DnsSettings) {
-        let mut zone = self.zone();
-        *zone = Arc::new(Zone { domain: settings.domain.clone(), ttl: settings.ttl, server: zone.server });
+        let mut current = self.zone();
+        let zone = Arc::make_mut(&mut current);
+        zone.domain = settings.domain.clone();
+        zone.ttl = settings.ttl;
+        zone.prefers_zone = settings.prefers_zone;
     }
 
     fn zone(&self) -> MutexGuard<'_, Arc<Zone>> {
@@ -111,24 +143,22 @@ impl DnsServer {
         outcome.is_ok()
     }
 
-    async fn serve_datagrams(&self, socket: UdpSocket) {
+    async fn serve_datagrams(self: Arc<Self>, socket: Socket) {
         let (mut request, mut response, mut rng) = (vec![0; MAX_DATAGRAM], Vec::new(), new_rng());
         loop {
-            let Ok((length, client)) = socket.recv_from(&mut request).await else {
+            let Ok((length, route)) = socket.receive(&mut request).await else {
                 self.pause_after_error().await;
                 continue;
             };
             if self.respond(&request[..length], Transport::Udp, &mut rng, &mut response)
-                && socket.send_to(&response, client).await.is_err()
+                && socket.reply(&response, &route).await.is_err()
             {
                 self.counters.socket_errors.increment();
             }
         }
     }
 
-    async fn accept(self: Arc<Self>, listener: TcpListener) {
-        // Under a low limit on open files, leave most of them to gossip and the HTTP API.
-        let limit = ConnectionLimit::new(MAX_CONNECTIONS.min(connections().div_ceil(4)));
+    async fn accept(self: Arc<Self>, listener: TcpListener, limit: Arc<ConnectionLimit>) {
         loop {
             match listener.accept().await {
                 Ok((stream, _)) => _ = tokio::spawn(Arc::clone(&self).serve_connection(stream, limit.acquire().await)),

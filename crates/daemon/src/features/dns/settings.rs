@@ -1,8 +1,8 @@
 //! The settings of the DNS server.
 
 use super::zone::is_host_label;
-use crate::settings::Shape::Text;
-use crate::settings::value::{first_text, parse_duration};
+use crate::settings::Shape::{List, Text, Word};
+use crate::settings::value::{choice, first_text, parse_duration};
 use crate::settings::{Fault, Invalid, Setting, Settings, Values, fault, read};
 use bruit::Membership;
 use hickory_proto::rr::Name;
@@ -10,9 +10,10 @@ use std::time::Duration;
 
 #[rustfmt::skip]
 pub(super) const SETTINGS: &[Setting] = &[
-    Setting::new("dns.address", Text, |s, v| address(v).map(|x| s.edit::<DnsSettings>().address = Some(x)))
-        .flag("--dns", "HOST:PORT").takes("`host:port`").listens()
-        .help("Answer DNS queries for services and nodes on this address, such as 127.0.0.1:8600, over UDP and TCP"),
+    Setting::new("dns.address", List, |s, v| addresses(v).map(|x| s.edit::<DnsSettings>().addresses = x))
+        .flag("--dns", "HOST:PORT").takes("`host:port`, or a list of them").listens().formerly_text()
+        .help("Answer DNS queries for services and nodes on this address, such as 127.0.0.1:8600, over UDP and TCP. Can be \
+               repeated"),
     Setting::new("dns.domain", Text, |s, v| domain(v).map(|x| s.edit::<DnsSettings>().domain = x))
         .flag("--dns-domain", "DOMAIN").default("bruit").takes("a domain name of up to 128 characters")
         .reloads(|s, new| s.edit::<DnsSettings>().domain = new.get::<DnsSettings>().domain.clone())
@@ -21,8 +22,13 @@ pub(super) const SETTINGS: &[Setting] = &[
         .flag("--dns-ttl", "TIME").default("0s").takes("whole seconds, up to `1d`")
         .reloads(|s, new| s.edit::<DnsSettings>().ttl = new.get::<DnsSettings>().ttl)
         .help("How long resolvers may cache a DNS answer, including a negative one"),
+    Setting::new("dns.prefer_zone", Word, |s, v| choice(v, &SWITCH).map(|x| s.edit::<DnsSettings>().prefers_zone = x))
+        .flag("--dns-prefer-zone", "BOOL").default("false").takes("`true`, `false`")
+        .reloads(|s, new| s.edit::<DnsSettings>().prefers_zone = new.get::<DnsSettings>().prefers_zone)
+        .help("Answer with only the instances whose node has this agent's tag `zone`, as long as one of them is passing"),
 ];
 
+const SWITCH: [(&str, bool); 2] = [("true", true), ("false", false)];
 /// The maximum length of the domain. It leaves half of the 253 characters of a name for services and nodes.
 const MAX_DOMAIN: usize = 128;
 const MAX_TTL: Duration = Duration::from_secs(86_400);
@@ -30,17 +36,21 @@ const MAX_TTL: Duration = Duration::from_secs(86_400);
 /// The parsed settings of the DNS server.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct DnsSettings {
-    /// The address to listen on. Without one, the server does not run.
-    pub(crate) address: Option<String>,
+    /// The addresses to listen on. Without one, the server does not run.
+    pub(crate) addresses: Vec<String>,
+    pub(super) prefers_zone: bool,
     /// The domain, fully qualified and in lower case.
     pub(super) domain: Name,
     /// The TTL of all records, in seconds.
     pub(super) ttl: u32,
 }
 
-fn address(texts: &mut Vec<String>) -> Result<String, Invalid> {
-    let help = Some("give a host and a port, as in 127.0.0.1:8600 or [::1]:8600".into());
-    read::host_port(texts).map_err(|invalid| Invalid { help, ..invalid })
+fn addresses(texts: &mut [String]) -> Result<Vec<String>, Invalid> {
+    let help = || Some("give a host and a port, as in 127.0.0.1:8600 or [::1]:8600".into());
+    for text in &mut *texts {
+        *text = read::host_port(&mut vec![text.clone()]).map_err(|invalid| Invalid { help: help(), ..invalid })?;
+    }
+    Ok(texts.to_vec())
 }
 
 /// Parses a domain, with or without a dot at either end.
@@ -68,7 +78,7 @@ fn ttl(texts: &mut [String]) -> Result<u32, Invalid> {
 }
 
 pub(super) fn errors(settings: &Settings, values: &Values) -> Vec<Fault> {
-    let is_refused = settings.get::<DnsSettings>().address.is_some() && settings.membership == Membership::Partial;
+    let is_refused = !settings.get::<DnsSettings>().addresses.is_empty() && settings.membership == Membership::Partial;
     let message = "DNS requires full membership, but membership is `partial`, with which no agent knows all services";
     let help = "remove the DNS address, or set membership to `full`";
     Vec::from_iter(is_refused.then(|| fault(values, "dns.address", message, help)))

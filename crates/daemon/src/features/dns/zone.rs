@@ -1,6 +1,8 @@
 //! The names in the agent's domain.
 
-use super::directory::{Directory, Endpoint};
+use super::directory::{Addresses, Directory, Endpoint};
+use bruit::service::Selector;
+use bruit_api::service::format_tag;
 use hickory_proto::rr::rdata::SOA;
 use hickory_proto::rr::{Name, RData};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -16,46 +18,86 @@ pub(super) struct Zone {
     pub(super) ttl: u32,
     /// The address of `ns.DOMAIN`, which is this server.
     pub(super) server: IpAddr,
+    /// The label that may precede the domain, as in Consul's names. It is in lower case.
+    pub(super) datacenter: String,
+    pub(super) prefers_zone: bool,
+    /// Decides which instances this agent keeps in an answer that has no room for all.
+    pub(super) seed: u64,
 }
 
 /// What a name in the zone stands for.
-pub(super) enum Entry<'a, D: Directory> {
+pub(super) enum Entry {
     /// The domain itself.
     Apex,
-    /// A service with at least one instance, which need not be healthy.
-    Service(&'a [D::Instance]),
-    Host(IpAddr),
+    /// A selection of at least one instance, which need not be healthy.
+    Service(Selector),
+    Host(Addresses),
     /// A name without records that has other names below it. NXDOMAIN would deny those too (RFC 8020).
     EmptyNonTerminal,
 }
 
 impl Zone {
     /// Looks up a name at or below the domain. Returns `None` if it does not exist.
-    pub(super) fn find<'a, D: Directory>(&self, name: &Name, directory: &'a D) -> Option<Entry<'a, D>> {
+    pub(super) fn find(&self, name: &Name, directory: &impl Directory) -> Option<Entry> {
         let name = name.to_lowercase();
         let depth = name.iter().len() - self.domain.iter().len();
         let labels: Vec<&str> = name.iter().take(depth).map(|label| str::from_utf8(label).ok()).collect::<Option<_>>()?;
-        let service = |name: &str| Some(directory.instances(name)).filter(|all| !all.is_empty()).map(Entry::Service);
-        match labels[..] {
+        let in_datacenter = || match labels.strip_suffix(&[self.datacenter.as_str()])? {
+            [] => Some(Entry::EmptyNonTerminal),
+            labels => self.find_labels(labels, directory),
+        };
+        self.find_labels(&labels, directory).or_else(in_datacenter)
+    }
+
+    fn find_labels(&self, labels: &[&str], directory: &impl Directory) -> Option<Entry> {
+        match *labels {
             [] => Some(Entry::Apex),
-            ["ns"] => Some(Entry::Host(self.server)),
-            ["service" | "node" | "addr"] | ["_tcp", "service"] => Some(Entry::EmptyNonTerminal),
-            [name, "service"] => service(name),
-            [name, "_tcp", "service"] => service(name.strip_prefix('_')?),
-            [hex, "addr"] => parse_address(hex).map(Entry::Host),
+            ["ns"] => Some(Entry::Host([Some(self.server), None])),
+            ["service" | "node" | "addr"] => Some(Entry::EmptyNonTerminal),
+            [tag, "service"] | [tag] if tag.starts_with('_') => Some(Entry::EmptyNonTerminal),
+            [name, tag, "service"] | [name, tag] if name.starts_with('_') && tag.starts_with('_') => {
+                self.find_service(&name[1..], if tag == "_tcp" { "" } else { &tag[1..] }, directory)
+            }
+            [ref tag @ .., name, "service"] => self.find_service(name, &tag.join("."), directory),
+            [hex, "addr"] => parse_addresses(hex).map(Entry::Host),
             [ref node @ .., "node"] => find_node(&node.join("."), directory),
             _ => None,
         }
     }
 
-    /// Returns a host name that resolves to the endpoint's address: `NODE.node.DOMAIN` if possible, or `HEX.addr.DOMAIN`.
+    /// Looks up a service, and a tag unless that is empty. If an instance has the tag `v1.2`, then `2` exists too.
+    fn find_service<D: Directory>(&self, name: &str, tag: &str, directory: &D) -> Option<Entry> {
+        let mut selector = Selector::new(name).prefer_zone(self.prefers_zone);
+        if !tag.is_empty() {
+            selector = selector.tag(tag);
+        }
+        let instances = directory.instances(name);
+        if instances.iter().any(directory.predicate(&selector)) {
+            return Some(Entry::Service(selector));
+        }
+        let mut tags = instances.iter().flat_map(|instance| D::tags(instance).iter());
+        tags.any(|(key, value)| is_below(&format_tag(key, value), tag)).then_some(Entry::EmptyNonTerminal)
+    }
+
+    /// Returns a host name that resolves to the endpoint's addresses: its own, `NODE.node.DOMAIN` if possible, or `HEX.addr.DOMAIN`.
     ///
     /// Resolvers reject a target that is not a valid host name, and two nodes' names may differ only in case.
     pub(super) fn target(&self, endpoint: Endpoint<'_>, directory: &impl Directory) -> Name {
+        if let Some(name) = endpoint.host_name {
+            return Name::from_labels(name.split('.').map(str::as_bytes)).expect("the catalog holds valid host names");
+        }
         let node = endpoint.node.to_ascii_lowercase();
-        let is_usable = node.split('.').all(is_host_label) && directory.node_address(&node) == Some(endpoint.address);
+        let is_usable = node.split('.').all(is_host_label) && directory.node_addresses(&node) == endpoint.addresses;
         let by_name = is_usable.then(|| self.subdomain(node.split('.').chain(["node"]))).flatten();
-        by_name.unwrap_or_else(|| self.short_subdomain([&format_address(endpoint.address), "addr"]))
+        by_name.unwrap_or_else(|| self.short_subdomain([&format_addresses(endpoint.addresses), "addr"]))
+    }
+
+    /// Returns the addresses of a host in this zone. Any other name has none.
+    pub(super) fn addresses_of(&self, name: &Name, directory: &impl Directory) -> Addresses {
+        match self.domain.zone_of(name).then(|| self.find(name, directory)) {
+            Some(Some(Entry::Host(addresses))) => addresses,
+            _ => [None; 2],
+        }
     }
 
     pub(super) fn name_server(&self) -> Name {
@@ -79,12 +121,17 @@ impl Zone {
 }
 
 /// Looks up `NAME.node`. If a node is called `a.example.org`, then `org` and `example.org` exist too.
-fn find_node<'a, D: Directory>(name: &str, directory: &D) -> Option<Entry<'a, D>> {
-    let is_below = |node: &str| {
-        let split = node.len().checked_sub(name.len()).map(|at| node.as_bytes().split_at(at));
-        split.is_some_and(|(head, tail)| head.ends_with(b".") && tail.eq_ignore_ascii_case(name.as_bytes()))
-    };
-    directory.node_address(name).map(Entry::Host).or_else(|| directory.nodes().any(is_below).then_some(Entry::EmptyNonTerminal))
+fn find_node(name: &str, directory: &impl Directory) -> Option<Entry> {
+    match directory.node_addresses(name) {
+        [None, None] => directory.nodes().any(|node| is_below(node, name)).then_some(Entry::EmptyNonTerminal),
+        addresses => Some(Entry::Host(addresses)),
+    }
+}
+
+/// Returns whether `name` ends with a dot and `parent`, in any case.
+fn is_below(name: &str, parent: &str) -> bool {
+    let split = name.len().checked_sub(parent.len()).map(|at| name.as_bytes().split_at(at));
+    split.is_some_and(|(head, tail)| head.ends_with(b".") && tail.eq_ignore_ascii_case(parent.as_bytes()))
 }
 
 /// Returns whether `label` may be part of a host name (RFC 1123, section 2.1).
@@ -95,10 +142,19 @@ pub(super) fn is_host_label(label: &str) -> bool {
         && !label.ends_with('-')
 }
 
-fn format_address(address: IpAddr) -> String {
-    match address {
+/// Returns the addresses in hexadecimal, with a hyphen between two.
+fn format_addresses(addresses: Addresses) -> String {
+    let format = |address| match address {
         IpAddr::V4(address) => format!("{:08x}", address.to_bits()),
         IpAddr::V6(address) => format!("{:032x}", address.to_bits()),
+    };
+    addresses.into_iter().flatten().map(format).collect::<Vec<_>>().join("-")
+}
+
+fn parse_addresses(label: &str) -> Option<Addresses> {
+    match label.split_once('-') {
+        Some((first, second)) if first.len() != second.len() => Some([Some(parse_address(first)?), Some(parse_address(second)?)]),
+        _ => Some([Some(parse_address(label)?), None]),
     }
 }
 

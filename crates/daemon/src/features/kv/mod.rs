@@ -7,6 +7,8 @@ mod metrics;
 mod routes;
 mod settings;
 
+pub(super) use routes::{Listing, large};
+
 use super::{Feature, add_state};
 use crate::api::Rule::{self, ReadsStore, WaitsForCluster};
 use crate::settings::Settings;

@@ -7,6 +7,9 @@ mod read;
 mod stream;
 mod write;
 
+pub(crate) use body::large;
+pub(crate) use grouped::Listing;
+
 use super::Replica;
 use crate::agent::Agent;
 use axum::Json;

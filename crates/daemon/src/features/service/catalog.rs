@@ -1,14 +1,39 @@
 //! Routes that read the catalog of the cluster.
 
 use super::Registry;
-use super::commands::problem;
 use crate::agent::Agent;
 use axum::Json;
-use axum::extract::State;
-use bruit::service::{Catalog, Instance, Service, Status};
+use axum::extract::{FromRequestParts, State};
+use axum::http::StatusCode;
+use axum::http::request::Parts;
+use bruit::Tags;
+use bruit::service::{Catalog, Instance, Selector, Service, ServiceError, Status};
 use bruit_api::service::{self as api, InstanceQuery, InstanceStatus, Instances, ServiceSummary, Services};
-use bruit_http::{JsonResult, Path, Problem, Query, abridge};
+use bruit_http::{JsonResult, Path, Problem, ProblemCode, Query, abridge};
+use std::collections::BTreeMap;
 use std::sync::Arc;
+
+/// The query of a route that lists instances. [`Query`] cannot collect the repeated parameter `tag`.
+pub(super) struct Selection(pub(super) InstanceQuery);
+
+impl<S: Sync> FromRequestParts<S> for Selection {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Selection, Problem> {
+        let Query(pairs) = Query::<Vec<(String, String)>>::from_request_parts(parts, state).await?;
+        let mut query = InstanceQuery::default();
+        for (name, value) in pairs {
+            let switch = || value.parse().map_err(|_| Problem::bad_request(format!("`{name}` must be `true` or `false`")));
+            match name.as_str() {
+                "healthy" => query.healthy = Some(switch()?),
+                "prefer_zone" => query.prefer_zone = switch()?,
+                "tag" => query.tag.push(value),
+                _ => {}
+            }
+        }
+        Ok(Selection(query))
+    }
+}
 
 pub(super) async fn services(State(agent): State<Arc<Agent>>) -> JsonResult<Services> {
     let catalog = read(&agent)?;
@@ -18,20 +43,30 @@ pub(super) async fn services(State(agent): State<Arc<Agent>>) -> JsonResult<Serv
 pub(super) async fn service(
     State(agent): State<Arc<Agent>>,
     Path(name): Path<String>,
-    Query(query): Query<InstanceQuery>,
+    Selection(query): Selection,
 ) -> JsonResult<Instances> {
     let (name, catalog) = (service_name(&name)?, read(&agent)?);
-    let instances = select(&catalog, Some(&name), query.healthy);
+    let instances = select(&catalog, Some(&name), &query);
     Ok(Json(Instances { name: Some(name), stale: catalog.is_stale(), instances }))
 }
 
-pub(super) async fn instances(State(agent): State<Arc<Agent>>, Query(query): Query<InstanceQuery>) -> JsonResult<Instances> {
+pub(super) async fn instances(State(agent): State<Arc<Agent>>, Selection(query): Selection) -> JsonResult<Instances> {
     let catalog = read(&agent)?;
-    Ok(Json(Instances { name: None, stale: catalog.is_stale(), instances: select(&catalog, None, query.healthy) }))
+    Ok(Json(Instances { name: None, stale: catalog.is_stale(), instances: select(&catalog, None, &query) }))
 }
 
 pub(super) fn read(agent: &Agent) -> Result<Catalog, Problem> {
     agent.state::<Registry>().services.catalog().map_err(problem)
+}
+
+pub(crate) fn problem(error: ServiceError) -> Problem {
+    let (status, code) = match error {
+        ServiceError::NotSynced => (StatusCode::SERVICE_UNAVAILABLE, ProblemCode::NotSynced),
+        ServiceError::PartialMembership => (StatusCode::CONFLICT, ProblemCode::NeedsAllMembers),
+        ServiceError::Stopped => (StatusCode::SERVICE_UNAVAILABLE, ProblemCode::Stopped),
+        _ => (StatusCode::UNPROCESSABLE_ENTITY, ProblemCode::OutOfBounds),
+    };
+    Problem::new(status, code, error.to_string())
 }
 
 /// Validates a name, and returns it in lower case.
@@ -48,20 +83,33 @@ pub(super) fn summaries(catalog: &Catalog) -> Vec<ServiceSummary> {
     catalog.names().map(summary).collect()
 }
 
-/// Returns the instances of one service or of all, optionally only the healthy or the unhealthy ones.
-pub(super) fn select(catalog: &Catalog, service: Option<&str>, healthy: Option<bool>) -> Vec<api::Instance> {
-    let names: Vec<&str> = service.map_or_else(|| catalog.names().collect(), |name| vec![name]);
-    let all = names.into_iter().flat_map(|name| catalog.instances(name));
-    all.filter(|instance| healthy.is_none_or(|healthy| instance.is_healthy() == healthy)).map(describe).collect()
+/// Returns the selected instances of one service or of all.
+pub(super) fn select(catalog: &Catalog, service: Option<&str>, query: &InstanceQuery) -> Vec<api::Instance> {
+    let mut selected = Vec::new();
+    for name in service.map_or_else(|| catalog.names().collect(), |name| vec![name]) {
+        let selector = query.tag.iter().fold(Selector::new(name).prefer_zone(query.prefer_zone), Selector::tag);
+        let is_wanted = |instance: &&Instance| query.healthy.is_none_or(|healthy| instance.is_healthy() == healthy);
+        selected.extend(catalog.select(&selector).filter(is_wanted).map(describe));
+    }
+    selected
+}
+
+fn to_map(pairs: &Tags) -> BTreeMap<String, String> {
+    pairs.iter().map(|(key, value)| (key.into(), value.into())).collect()
 }
 
 fn describe(instance: &Instance) -> api::Instance {
     api::Instance {
         service: instance.service().into(),
         node: instance.node().into(),
-        address: instance.address().to_string(),
+        id: instance.id().into(),
+        address: instance.host().to_string(),
+        addresses: instance.addresses().map(|address| address.to_string()).collect(),
         port: instance.port(),
-        tags: instance.tags().iter().map(|(key, value)| (key.to_string(), value.to_string())).collect(),
+        weight: instance.weight(),
+        tags: to_map(instance.tags()),
+        meta: to_map(instance.definition().meta()),
+        zone: instance.zone().map(Into::into),
         status: status(instance.status()),
         healthy: instance.is_healthy(),
         reason: if instance.is_member_up() { instance.reason() } else { Some("the node is dead") }.map(Into::into),

@@ -1,6 +1,6 @@
 //! The state machine that turns check results into a verdict. It has no clock and does no I/O.
 
-use super::definition::Thresholds;
+use super::check::Thresholds;
 use std::time::Duration;
 use tokio::time::Instant;
 

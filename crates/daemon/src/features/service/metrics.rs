@@ -5,7 +5,8 @@ use super::catalog::{status, summaries};
 use crate::agent::Agent;
 use crate::metrics::{Exposition, escaped};
 use bruit::service::{Catalog, ServiceError};
-use bruit_api::service::InstanceStatus::{Draining, Failing, Passing};
+use bruit_api::service::InstanceStatus::{self, Draining, Failing, Passing};
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 
 pub(super) fn write(page: &mut Exposition, agent: &Agent) {
@@ -25,12 +26,14 @@ pub(super) fn write(page: &mut Exposition, agent: &Agent) {
     let healthy = services.iter().map(|service| (label(&service.name), service.healthy));
     page.family("service_healthy_instances", "gauge", "Healthy instances of the service. Omitted until synced.", healthy);
 
-    let table = registry.table();
-    let statuses = table.instances.iter().flat_map(|(name, instance)| {
-        let current = status(instance.service().status());
-        [Passing, Failing, Draining].map(|one| (format!("{},status=\"{one}\"", label(name)), u8::from(one == current)))
+    let mut local: BTreeMap<String, Vec<InstanceStatus>> = BTreeMap::new();
+    for service in registry.table().services() {
+        local.entry(label(service.name())).or_default().push(status(service.status()));
+    }
+    let statuses = local.iter().flat_map(|(label, all)| {
+        [Passing, Failing, Draining].map(|one| (format!("{label},status=\"{one}\""), all.iter().filter(|it| **it == one).count()))
     });
-    page.family("service_local_status", "gauge", "1 for the current status of each of this agent's services.", statuses);
+    page.family("service_local_status", "gauge", "This agent's instances of the service that have the status.", statuses);
     let results = [("pass", registry.signals.passed.load(Relaxed)), ("fail", registry.signals.failed.load(Relaxed))];
     page.counters("service_checks_total", "Results of this agent's checks, including reports for TTL checks.", "result", results);
 }

@@ -1,19 +1,28 @@
 //! Service discovery: the agent's services and their health checks, and the catalog of the cluster.
 
 mod catalog;
+mod check;
 mod check_state;
 mod commands;
 mod definition;
+mod exchange;
+mod fields;
+mod local;
 mod metrics;
 mod monitor;
 mod probe;
 mod prometheus;
 mod registry;
 mod restore;
+mod saved;
 mod settings;
 mod table;
 mod target;
 mod tls;
+
+pub(super) use catalog::problem;
+pub(super) use local::{InstanceOverview, Local};
+pub(super) use registry::{Checks, Report};
 
 use super::Feature;
 use crate::agent::Agent;
@@ -24,7 +33,7 @@ use crate::settings::{Fault, Location, Settings};
 use crate::type_map::TypeMap;
 use axum::routing::{delete, get, post, put};
 use bruit::service::MAX_SERVICES_PER_NODE;
-use bruit::{Builder, CallError, Membership, Stopped};
+use bruit::{Builder, CallError, Full, Membership, Stopped};
 use bruit_api::health::HealthCheck;
 use bruit_http::Routes;
 use registry::Registry;
@@ -70,6 +79,8 @@ fn routes() -> Routes<Arc<Agent>> {
         ("POST", "/v1/services/{name}/resume", post(commands::resume)),
         ("POST", "/v1/services/{name}/pass", post(commands::pass)),
         ("POST", "/v1/services/{name}/fail", post(commands::fail)),
+        ("POST", "/v1/instances/drain", post(commands::drain_node)),
+        ("POST", "/v1/instances/resume", post(commands::resume_node)),
     ]
 }
 
@@ -104,11 +115,12 @@ fn reload_errors(agent: &Agent, new: &Settings) -> Vec<Fault> {
 }
 
 async fn reload(agent: &Agent, new: &Settings, changed: &[&str]) -> Result<(), CallError> {
+    let registry = agent.state::<Registry>();
+    let settings = new.get::<ServiceSettings>();
+    registry.set_networks(&settings);
     if changed.contains(&"services") {
         // A task of its own completes the change even if the client disconnects.
-        let registry = agent.state::<Registry>();
-        let configured = new.get::<ServiceSettings>().configured.clone();
-        _ = tokio::spawn(async move { registry.reconfigure(&configured).await }).await;
+        _ = tokio::spawn(async move { registry.reconfigure(&settings).await }).await;
     }
     Ok(())
 }
@@ -116,6 +128,10 @@ async fn reload(agent: &Agent, new: &Settings, changed: &[&str]) -> Result<(), C
 /// A rolling restart moves on once this agent is ready, so by then the members must have its instances with their true status.
 async fn check(health: &mut Health, agent: &Agent) -> Result<(), Stopped> {
     let registry = agent.state::<Registry>();
+    if registry.services.catalog().is_ok_and(|catalog| !catalog.is_empty()) {
+        let old = agent.node.handle().inspect(Full::members_missing_instances).await?;
+        health.report(HealthCheck::Compatible, (!old.is_empty()).then(|| describe_old(&old)));
+    }
     if registry.table().instances.is_empty() {
         return Ok(());
     }
@@ -134,4 +150,12 @@ fn describe_unconfirmed(members: &[String]) -> String {
         return format!("{problem} any member yet, because it is not in contact with its cluster; see the other checks");
     }
     format!("{problem} {} yet; if this lasts, check that UDP reaches them", name_some(members, MAX_NAMED_MEMBERS))
+}
+
+fn describe_old(members: &[String]) -> String {
+    format!(
+        "some members are too old to list all instances: {}; they list one instance of a service for each node, and none with \
+         an address of its own or with `_` or `.` in its name; upgrade them",
+        name_some(members, MAX_NAMED_MEMBERS)
+    )
 }

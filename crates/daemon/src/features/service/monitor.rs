@@ -1,12 +1,12 @@
 //! The task that runs one check and keeps its state.
 
 use super::LOG;
-use super::check_state::{CheckState, Now};
-use super::definition::{Check, Probe};
+use super::check::{Kind, Probe};
+use super::check_state::{CheckState, Now, Verdict};
 use super::probe;
 use super::target::{Reach, Target};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::SystemTime;
 use tokio::sync::{Notify, watch};
 use tokio::task::AbortHandle;
@@ -20,6 +20,8 @@ pub(super) struct Signals {
     pub(super) unpublished: Notify,
     /// The saved file must be written again.
     pub(super) unsaved: Notify,
+    /// The time at which a failing instance is removed may have changed.
+    pub(super) rescheduled: Notify,
     pub(super) passed: AtomicU64,
     pub(super) failed: AtomicU64,
 }
@@ -37,25 +39,36 @@ pub(super) fn now() -> Now {
 /// A running check. Dropping it stops the check.
 pub(super) struct Monitor {
     shared: Arc<Shared>,
-    task: Option<AbortHandle>,
+    task: AbortHandle,
 }
 
 struct Shared {
+    /// The id of the instance.
     service: String,
+    /// When the check began to fail, or was started if it has never passed.
+    failing_since: Mutex<Option<Instant>>,
     state: watch::Sender<CheckState>,
     signals: Arc<Signals>,
 }
 
 impl Monitor {
     /// Starts a check. A probe runs at once.
-    pub(super) fn start(service: &str, check: &Check, reach: Reach, state: CheckState, signals: &Arc<Signals>) -> Monitor {
-        let shared = Arc::new(Shared { service: service.into(), state: watch::Sender::new(state), signals: Arc::clone(signals) });
-        let task = match check {
-            Check::None => None,
-            Check::Probe(probe) => Some(tokio::spawn(Arc::clone(&shared).run_probes(probe.clone(), reach))),
-            Check::Ttl(_) => Some(tokio::spawn(Arc::clone(&shared).enforce_deadline())),
+    pub(super) fn start(service: &str, kind: &Kind, reach: Reach, state: CheckState, signals: &Arc<Signals>) -> Monitor {
+        let shared = Arc::new(Shared {
+            service: service.into(),
+            failing_since: Mutex::new(state.verdict.is_err().then(Instant::now)),
+            state: watch::Sender::new(state),
+            signals: Arc::clone(signals),
+        });
+        let task = match kind {
+            Kind::Probe(probe) => tokio::spawn(Arc::clone(&shared).run_probes(Probe::clone(probe), reach)),
+            Kind::Ttl(_) => tokio::spawn(Arc::clone(&shared).enforce_deadline()),
         };
-        Monitor { shared, task: task.map(|task| task.abort_handle()) }
+        Monitor { shared, task: task.abort_handle() }
+    }
+
+    pub(super) fn failing_since(&self) -> Option<Instant> {
+        *self.shared.failing_since.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn state(&self) -> watch::Ref<'_, CheckState> {
@@ -74,7 +87,7 @@ impl Monitor {
 
 impl Drop for Monitor {
     fn drop(&mut self) {
-        self.task.iter().for_each(AbortHandle::abort);
+        self.task.abort();
     }
 }
 
@@ -87,6 +100,9 @@ impl Shared {
                 verdict if *verdict == before.verdict => {}
                 Ok(()) => info!(target: LOG, service = self.service, "the check passes"),
                 Err(reason) => warn!(target: LOG, service = self.service, reason, "the check fails"),
+            }
+            if state.verdict.is_ok() != before.verdict.is_ok() {
+                *self.failing_since.lock().unwrap_or_else(PoisonError::into_inner) = state.verdict.is_err().then(Instant::now);
             }
             if (&state.verdict, state.has_result) != (&before.verdict, before.has_result) {
                 self.signals.unpublished.notify_one();
@@ -102,9 +118,11 @@ impl Shared {
         let mut target = Target::new(&probe.host, probe.port, reach);
         loop {
             let next = Instant::now() + probe.interval;
-            let result = probe::run(&probe, &mut target).await;
-            self.signals.count(result.is_ok());
-            self.update(|state| state.record(result, probe.thresholds));
+            let record = |result: Verdict| {
+                self.signals.count(result.is_ok());
+                self.update(|state| state.record(result, probe.thresholds));
+            };
+            probe::run(&probe, &mut target, record).await;
             sleep_until(next).await;
         }
     }

@@ -1,6 +1,6 @@
 //! `/v1/sd/prometheus`: the catalog in the format of Prometheus's HTTP service discovery.
 
-use super::catalog::{read, select, service_name};
+use super::catalog::{Selection, read, select, service_name};
 use crate::agent::Agent;
 use axum::Json;
 use axum::extract::State;
@@ -10,9 +10,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Fails while the agent has not synced, so that Prometheus keeps the targets that it has.
-pub(super) async fn targets(State(agent): State<Arc<Agent>>, Query(query): Query<TargetQuery>) -> JsonResult<Vec<TargetGroup>> {
+pub(super) async fn targets(
+    State(agent): State<Arc<Agent>>,
+    Query(query): Query<TargetQuery>,
+    Selection(selection): Selection,
+) -> JsonResult<Vec<TargetGroup>> {
     let (service, catalog) = (query.service.as_deref().map(service_name).transpose()?, read(&agent)?);
-    let instances = select(&catalog, service.as_deref(), query.healthy);
+    let instances = select(&catalog, service.as_deref(), &selection);
     Ok(Json(instances.into_iter().map(|instance| group(instance, catalog.is_stale())).collect()))
 }
 
@@ -20,13 +24,17 @@ fn group(instance: Instance, is_stale: bool) -> TargetGroup {
     let fixed = [
         ("service", instance.service.clone()),
         ("node", instance.node.clone()),
+        ("id", instance.id.clone()),
+        ("weight", instance.weight.to_string()),
         ("status", instance.status.to_string()),
         ("healthy", instance.healthy.to_string()),
         ("stale", is_stale.to_string()),
     ];
+    let fixed = fixed.into_iter().chain(instance.zone.clone().map(|zone| ("zone", zone)));
     let fixed = fixed.map(|(name, value)| (format!("__meta_bruit_{name}"), value));
     let tags = label_names(&instance.tags).into_iter().map(|(name, value)| (format!("__meta_bruit_tag_{name}"), value.into()));
-    TargetGroup { targets: vec![instance.endpoint()], labels: fixed.into_iter().chain(tags).collect() }
+    let meta = label_names(&instance.meta).into_iter().map(|(name, value)| (format!("__meta_bruit_meta_{name}"), value.into()));
+    TargetGroup { targets: vec![instance.endpoint()], labels: fixed.chain(tags).chain(meta).collect() }
 }
 
 /// Replaces the characters that a label name cannot have with `_`. If that name is taken, appends `_2`, `_3` and so on. A tag

@@ -1,22 +1,27 @@
 //! Changes the services of a running agent, and keeps the data directory and the cluster up to date with them.
 
 use super::LOG;
-use super::definition::{Check, Definition};
+use super::definition::Definition;
 use super::monitor::{Signals, now};
 use super::restore::{FILE, Restored};
-use super::table::{Definitions, LocalInstance, Saved, Source, Table};
+use super::saved::Saved;
+use super::settings::ServiceSettings;
+use super::table::{LocalInstance, Source, Table};
 use super::target::{Target, TargetError};
 use crate::data_file::DataFile;
 use crate::launch::Launch;
 use bruit::Node;
 use bruit::service::{MAX_SERVICES_PER_NODE, Service, ServiceError, Services};
+use futures_util::future::join_all;
+use ipnet::IpNet;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use tokio::time::{sleep, timeout};
-use tracing::warn;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tracing::{info, warn};
 
 /// The pause before another attempt to save or publish.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
@@ -24,13 +29,34 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// Why a command was refused. Nothing was changed.
 #[derive(Debug)]
 pub(super) enum Refusal {
-    Unknown,
-    /// The service belongs to the settings.
+    /// No instance has the id. It may be the name of a service, whose instances have these ids.
+    Unknown(Vec<String>),
+    /// The instance belongs to the settings.
     Configured,
     NoTtlCheck,
     Target(TargetError),
     Node(ServiceError),
     Disk(io::Error),
+}
+
+/// The checks of an instance to which a report applies, if they are TTL checks.
+pub(crate) enum Checks {
+    All,
+    WithId(String),
+    At(usize),
+}
+
+/// The result of TTL checks.
+pub(crate) struct Report {
+    pub(crate) checks: Checks,
+    /// The reason, if the check has failed.
+    pub(crate) failure: Option<String>,
+}
+
+/// An instance after a command.
+pub(super) struct Changed {
+    pub(super) service: Service,
+    pub(super) has_replaced: bool,
 }
 
 /// The services of a running agent.
@@ -41,7 +67,8 @@ pub(crate) struct Registry {
     file: Option<DataFile<Saved>>,
     /// Held from reading the table until its replacement is saved and installed. Checks never wait for it.
     changing: tokio::sync::Mutex<()>,
-    /// What the node has been given.
+    networks: watch::Sender<Vec<IpNet>>,
+    /// What the node has been given, by id.
     published: tokio::sync::Mutex<BTreeMap<String, Service>>,
     /// Whether the first result of a check is yet to be published since the agent started.
     is_starting: AtomicBool,
@@ -50,13 +77,14 @@ pub(crate) struct Registry {
 impl Registry {
     /// Takes over a node that was started with the restored services.
     pub(super) async fn start(launch: &mut Launch, node: &Node) -> anyhow::Result<()> {
-        let Restored { table, saved } = launch.state.take().expect("the services were restored");
+        let Restored { table, saved, networks } = launch.state.take().expect("the services were restored");
         let registry = Arc::new(Registry {
             services: node.services(),
             signals: Arc::clone(&table.signals),
             table: Mutex::new(table),
             file: launch.settings.data_dir.as_deref().zip(saved).map(|(dir, saved)| DataFile::open(dir, FILE, saved)),
             changing: Default::default(),
+            networks,
             published: Default::default(),
             is_starting: AtomicBool::new(true),
         });
@@ -65,6 +93,7 @@ impl Registry {
         registry.signals.unsaved.notify_one();
         tokio::spawn(Arc::clone(&registry).keep_published());
         tokio::spawn(Arc::clone(&registry).keep_saved());
+        tokio::spawn(Arc::clone(&registry).remove_failed());
         launch.state.insert(registry);
         Ok(())
     }
@@ -81,81 +110,120 @@ impl Registry {
         self.is_starting.load(Ordering::Relaxed)
     }
 
-    fn get(&self, name: &str) -> Result<LocalInstance, Refusal> {
-        self.table().instances.get(name).cloned().ok_or(Refusal::Unknown)
+    fn get(&self, id: &str) -> Result<LocalInstance, Refusal> {
+        let table = self.table();
+        table.find(id).cloned().ok_or_else(|| {
+            let named = table.instances.iter().filter(|(_, one)| one.definition.service.name().eq_ignore_ascii_case(id));
+            Refusal::Unknown(named.map(|(id, _)| id.clone()).collect())
+        })
+    }
+
+    fn changed(&self, instance: &LocalInstance) -> Changed {
+        Changed { service: self.table().service(instance), has_replaced: false }
     }
 
     /// Adds or replaces a registration.
-    pub(super) async fn add(&self, definition: Definition) -> Result<Service, Refusal> {
-        if let Check::Probe(probe) = &definition.check {
-            let mut target = Target::new(&probe.host, probe.port, self.table().reach(Source::Api));
-            // A name that does not resolve now may do so later.
-            if let Ok(Err(error @ (TargetError::OtherHost | TargetError::AgentListener))) =
-                timeout(probe.timeout, target.resolve()).await
-            {
-                return Err(Refusal::Target(error));
-            }
-        }
-        let (_changing, name) = (self.changing.lock().await, definition.name().to_owned());
+    pub(super) async fn add(&self, definition: Definition) -> Result<Changed, Refusal> {
+        self.verify_targets(&definition).await?;
+        let _changing = self.changing.lock().await;
+        let id = definition.id().to_owned();
         let previous = self.table().clone();
-        match previous.instances.get(&name) {
+        let has_replaced = match previous.instances.get(&id) {
             Some(old) if old.source == Source::Settings => return Err(Refusal::Configured),
             None if previous.instances.len() >= MAX_SERVICES_PER_NODE => {
                 return Err(Refusal::Node(ServiceError::TooManyServices));
             }
-            _ => {}
-        }
+            old => old.is_some(),
+        };
         self.commit(|table| table.insert(Arc::new(definition), Source::Api)).await?;
-        if let Some(error) = self.publish().await.remove(&name) {
+        if let Some(error) = self.publish().await.remove(&id) {
             self.install(previous).await;
             return Err(Refusal::Node(error));
         }
-        Ok(self.get(&name)?.service())
+        Ok(Changed { has_replaced, ..self.changed(&self.get(&id)?) })
     }
 
-    /// Removes a registration, and returns the service as it was.
-    pub(super) async fn remove(&self, name: &str) -> Result<Service, Refusal> {
+    async fn verify_targets(&self, definition: &Definition) -> Result<(), Refusal> {
+        let reach = self.table().api_reach.clone();
+        let lookups = definition.checks.iter().filter_map(|check| check.probe()).map(|probe| {
+            let mut target = Target::new(&probe.host, probe.port, reach.clone());
+            timeout(probe.timeout, async move { target.resolve().await })
+        });
+        for outcome in join_all(lookups).await {
+            // A name that does not resolve now may do so later.
+            if let Ok(Err(error @ (TargetError::OtherHost | TargetError::AgentListener))) = outcome {
+                return Err(Refusal::Target(error));
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes a registration, and returns the instance as it was.
+    pub(super) async fn remove(&self, id: &str) -> Result<Changed, Refusal> {
         let _changing = self.changing.lock().await;
-        let instance = self.get(name)?;
+        let instance = self.get(id)?;
         if instance.source == Source::Settings {
             return Err(Refusal::Configured);
         }
-        self.commit(|table| drop(table.instances.remove(name))).await?;
+        self.commit(|table| drop(table.instances.remove(instance.definition.id()))).await?;
         self.publish().await;
-        Ok(instance.service())
+        Ok(self.changed(&instance))
     }
 
-    pub(super) async fn set_draining(&self, name: &str, is_draining: bool) -> Result<Service, Refusal> {
+    pub(super) async fn set_draining(&self, id: &str, is_draining: bool) -> Result<Changed, Refusal> {
         let _changing = self.changing.lock().await;
-        let instance = LocalInstance { is_draining, ..self.get(name)? };
-        self.commit(|table| drop(table.instances.insert(name.into(), instance.clone()))).await?;
+        let mut instance = self.get(id)?;
+        instance.is_draining = is_draining;
+        self.commit(|table| drop(table.instances.insert(instance.definition.id().into(), instance.clone()))).await?;
         self.publish().await;
-        Ok(instance.service())
+        Ok(self.changed(&instance))
     }
 
-    /// Reports the result of a TTL check. Like the result of any check, it takes effect even if the disk fails.
-    pub(super) async fn report(&self, name: &str, failure: Option<&str>) -> Result<Service, Refusal> {
-        let instance = self.get(name)?;
-        let Check::Ttl(ttl) = instance.definition.check else { return Err(Refusal::NoTtlCheck) };
-        let was_passing = instance.monitor.state().verdict.is_ok();
-        instance.monitor.update(|state| match failure {
-            Some(reason) => state.fail(reason),
-            None => state.pass(ttl, now()),
-        });
-        self.signals.count(failure.is_none());
+    pub(super) async fn set_node_draining(&self, is_draining: bool) -> Result<(), Refusal> {
+        let _changing = self.changing.lock().await;
+        self.commit(|table| table.is_draining = is_draining).await?;
         self.publish().await;
-        if was_passing != failure.is_none() {
+        Ok(())
+    }
+
+    /// Reports the result of TTL checks. Like the result of any check, it takes effect even if the disk fails.
+    pub(super) async fn report(&self, id: &str, report: &Report) -> Result<Changed, Refusal> {
+        let instance = self.get(id)?;
+        let selected = instance.checks().enumerate().filter(|(index, (check, _))| match &report.checks {
+            Checks::All => true,
+            Checks::WithId(id) => check.id.as_ref() == Some(id),
+            Checks::At(position) => index == position,
+        });
+        let selected: Vec<_> = selected.filter_map(|(_, (check, monitor))| Some((check.ttl()?, monitor))).collect();
+        if selected.is_empty() {
+            return Err(Refusal::NoTtlCheck);
+        }
+        let mut has_changed = false;
+        for (ttl, monitor) in selected {
+            has_changed |= monitor.state().verdict.is_ok() != report.failure.is_none();
+            monitor.update(|state| match &report.failure {
+                Some(reason) => state.fail(reason),
+                None => state.pass(ttl, now()),
+            });
+        }
+        self.signals.count(report.failure.is_none());
+        self.publish().await;
+        if has_changed {
             // `keep_saved` logs a failure and retries.
             _ = self.flush().await;
         }
-        Ok(instance.service())
+        Ok(self.changed(&instance))
     }
 
-    /// Applies the services of reloaded settings.
-    pub(super) async fn reconfigure(&self, configured: &Definitions) {
+    pub(super) fn set_networks(&self, settings: &ServiceSettings) {
+        self.networks.send_replace(settings.check_networks.clone());
+    }
+
+    /// Applies the instances of reloaded settings.
+    pub(super) async fn reconfigure(&self, settings: &ServiceSettings) {
         let _changing = self.changing.lock().await;
         let mut table = self.table().clone();
-        table.configure(configured);
+        table.configure(&settings.configured);
         self.install(table).await;
     }
 
@@ -204,21 +272,22 @@ impl Registry {
     async fn publish(&self) -> BTreeMap<String, ServiceError> {
         let mut published = self.published.lock().await;
         let (wanted, is_checked) = {
-            let instances = &self.table().instances;
-            let wanted: BTreeMap<_, _> = instances.iter().map(|(name, instance)| (name.clone(), instance.service())).collect();
-            (wanted, !instances.values().any(LocalInstance::awaits_first_probe))
+            let table = self.table();
+            let wanted: BTreeMap<_, _> = table.services().map(|service| (service.id().to_owned(), service)).collect();
+            (wanted, !table.instances.values().any(LocalInstance::awaits_first_probe))
         };
-        for name in published.keys().filter(|name| !wanted.contains_key(*name)) {
+        self.signals.rescheduled.notify_one();
+        for id in published.keys().filter(|id| !wanted.contains_key(*id)) {
             // This fails only if the node has stopped.
-            _ = self.services.deregister(name).await;
+            _ = self.services.deregister(id).await;
         }
-        published.retain(|name, _| wanted.contains_key(name));
+        published.retain(|id, _| wanted.contains_key(id));
         let mut refused = BTreeMap::new();
-        for (name, service) in wanted {
-            if published.get(&name) != Some(&service) {
+        for (id, service) in wanted {
+            if published.get(&id) != Some(&service) {
                 match self.services.register(service.clone()).await {
-                    Ok(()) => drop(published.insert(name, service)),
-                    Err(error) => drop(refused.insert(name, error)),
+                    Ok(()) => drop(published.insert(id, service)),
+                    Err(error) => drop(refused.insert(id, error)),
                 }
             }
         }
@@ -247,6 +316,36 @@ impl Registry {
             }
             logged = refused;
         }
+    }
+
+    /// Removes each instance that has failed for longer than its registration allows.
+    async fn remove_failed(self: Arc<Self>) {
+        loop {
+            let rescheduled = self.signals.rescheduled.notified();
+            let next = self.table().instances.values().filter_map(LocalInstance::removal_time).min();
+            match next {
+                None => rescheduled.await,
+                Some(at) if at > Instant::now() => _ = timeout_at(at, rescheduled).await,
+                Some(_) => {
+                    if self.remove_due().await.is_err() {
+                        sleep(RETRY_INTERVAL).await;
+                    }
+                }
+            }
+        }
+    }
+
+    async fn remove_due(&self) -> Result<(), Refusal> {
+        let _changing = self.changing.lock().await;
+        let is_due = |instance: &LocalInstance| instance.removal_time().is_some_and(|at| at <= Instant::now());
+        let removed: Vec<String> =
+            self.table().instances.iter().filter(|(_, one)| is_due(one)).map(|(id, _)| id.clone()).collect();
+        self.commit(|table| table.instances.retain(|id, _| !removed.contains(id))).await?;
+        for service in &removed {
+            info!(target: LOG, service, "the instance has failed for too long, so it is removed");
+        }
+        self.publish().await;
+        Ok(())
     }
 
     async fn keep_saved(self: Arc<Self>) {

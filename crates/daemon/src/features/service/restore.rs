@@ -1,7 +1,9 @@
 //! Restores the agent's services before its node starts, so that the node's first announcement has their true status.
 
 use super::definition::Definition;
-use super::table::{Definitions, Saved, Source, Table, log_superseded};
+use super::saved::Saved;
+use super::table::{Definitions, Source, Table, log_superseded};
+use super::target::Reach;
 use super::{LOG, ServiceSettings};
 use crate::data_file;
 use crate::launch::Permanent;
@@ -10,11 +12,13 @@ use anyhow::{Result, anyhow};
 use bruit::Membership;
 use bruit::service::{MAX_SERVICES_PER_NODE, Service};
 use futures_util::future::join_all;
+use ipnet::IpNet;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::watch;
 use tokio::time::timeout;
 use tracing::warn;
 
@@ -40,24 +44,32 @@ pub(crate) struct Restored {
     pub(super) table: Table,
     /// The contents of the file, or `None` if the agent must not write it.
     pub(super) saved: Option<Saved>,
+    /// Sets the further networks that the checks of registered instances may reach.
+    pub(super) networks: watch::Sender<Vec<IpNet>>,
 }
 
 impl Restored {
     /// Reads the saved services, which blocks, and runs the first checks. `listeners` are the agent's HTTP listeners.
     pub(crate) async fn start(settings: &Settings, listeners: Arc<[SocketAddr]>) -> Result<Restored> {
-        let mut table = Table::new(listeners);
-        let configured = &settings.get::<ServiceSettings>().configured;
-        let Some((saved, registered)) = read(settings)? else { return Ok(Restored { table, saved: None }) };
-        configured.values().for_each(|definition| table.restore(Arc::clone(definition), Source::Settings, &saved));
-        registered.into_iter().for_each(|definition| table.restore(Arc::new(definition), Source::Api, &saved));
-        let probed = table.instances.values().filter(|instance| instance.awaits_first_probe());
-        _ = timeout(FIRST_CHECK_WAIT, join_all(probed.map(|instance| instance.monitor.first_result()))).await;
-        Ok(Restored { table, saved: Some(saved) })
+        let ServiceSettings { configured, check_networks, .. } = &*settings.get();
+        let networks = watch::Sender::new(check_networks.clone());
+        let mut table = Table::new(Reach::ThisNode { listeners, networks: networks.subscribe() });
+        let Some((saved, registered)) = read(settings)? else { return Ok(Restored { table, saved: None, networks }) };
+        table.is_draining = saved.draining;
+        for definition in configured.values() {
+            table.restore(Arc::clone(definition), Source::Settings, &saved);
+        }
+        for definition in registered {
+            table.restore(Arc::new(definition), Source::Api, &saved);
+        }
+        let probes = table.instances.values().flat_map(|instance| instance.probes());
+        _ = timeout(FIRST_CHECK_WAIT, join_all(probes.map(|monitor| monitor.first_result()))).await;
+        Ok(Restored { table, saved: Some(saved), networks })
     }
 
     /// Returns the services with their current status.
     pub(crate) fn services(&self) -> Vec<Service> {
-        self.table.instances.values().map(|instance| instance.service()).collect()
+        self.table.services().collect()
     }
 }
 
@@ -80,10 +92,11 @@ pub(super) fn read(settings: &Settings) -> Result<Option<(Saved, Vec<Definition>
 fn registered(saved: &Saved, configured: &Definitions) -> io::Result<Vec<Definition>> {
     let invalid = |why: String| io::Error::new(ErrorKind::InvalidData, why);
     let mut all = Vec::new();
-    for (name, instance) in &saved.services {
+    for (id, instance) in &saved.services {
         let Some(registration) = instance.registration.clone() else { continue };
-        let definition = Definition::new(name, registration).map_err(|why| invalid(format!("service {name:?}: {why}")))?;
-        if configured.contains_key(definition.name()) { log_superseded(name) } else { all.push(definition) }
+        let name = instance.name.as_ref().unwrap_or(id);
+        let definition = Definition::new(name, registration).map_err(|why| invalid(format!("service {id:?}: {why}")))?;
+        if configured.contains_key(definition.id()) { log_superseded(id) } else { all.push(definition) }
     }
     match all.len() + configured.len() {
         total if total > MAX_SERVICES_PER_NODE => {

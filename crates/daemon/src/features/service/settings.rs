@@ -1,14 +1,16 @@
 //! The `[services.NAME]` tables, and the stale time.
 
 use super::definition::Definition;
+use super::fields::{CHECK_FIELDS, FIELDS, parse, to_fields};
 use super::table::Definitions;
-use crate::settings::Shape::{self, Text};
-use crate::settings::value::{decode_tag, number, parse_duration, same_name, word};
-use crate::settings::{Fault, Invalid, Setting, Settings, Tables, Values, fault, invalid, nearest};
+use crate::settings::Shape::{self, List, Text};
+use crate::settings::value::{parse_duration, same_name};
+use crate::settings::{Fault, Invalid, Setting, Settings, Tables, Values, fault, invalid};
 use bruit::Membership;
 use bruit::service::MAX_SERVICES_PER_NODE;
-use bruit_api::service::Registration;
-use serde_json::Value;
+use ipnet::IpNet;
+use serde_json::Map;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,9 +19,14 @@ pub(super) const SETTINGS: &[Setting] = &[
     Setting::new("services_stale_for", Text, |s, v| stale_time(v).map(|x| s.edit::<ServiceSettings>().stale_for = x))
         .default("5m").takes("a duration of up to 7 days")
         .help("How long an agent that has lost all its peers at once answers from its last list of services"),
+    Setting::new("check_networks", List, |s, v| networks(v).map(|x| s.edit::<ServiceSettings>().check_networks = x))
+        .flag("--check-network", "ADDR/BITS").takes("any number of networks, such as `172.17.0.0/16`")
+        .reloads(|s, new| s.edit::<ServiceSettings>().check_networks = new.get::<ServiceSettings>().check_networks.clone())
+        .help("Network that the checks of registered instances may reach besides this node, such as a container bridge"),
     Setting::new("services", Shape::Tables(&TABLES), add_service)
-        .takes("a table for each [service](services.md#in-the-settings), up to 64")
+        .takes("a table for each [instance](services.md#in-the-settings), up to 64")
         .reloads(|s, new| s.edit::<ServiceSettings>().configured = new.get::<ServiceSettings>().configured.clone())
+        .compares(|s, new| s.get::<ServiceSettings>().configured == new.get::<ServiceSettings>().configured)
         .help("Services that run on this node, and their health checks"),
 ];
 
@@ -27,24 +34,30 @@ const TABLES: Tables = Tables {
     expected: "a table for each service",
     example: "web",
     fields: &FIELDS,
-    field_shape: |field| if same_name(field, "tags") { Shape::Table } else { Shape::Word },
+    field_shape,
     list: |s| s.get::<ServiceSettings>().configured.iter().map(|(name, service)| (name.clone(), to_fields(service))).collect(),
     is_listed_if_empty: true,
 };
 
-/// The fields of a service, in display order.
-const FIELDS: [&str; 10] = [
-    "port",
-    "tags",
-    "check_http",
-    "check_tcp",
-    "check_ttl",
-    "interval",
-    "timeout",
-    "success_threshold",
-    "failure_threshold",
-    "tls_skip_verify",
-];
+/// The entries of a service's field `checks`.
+const CHECK_TABLES: Tables = Tables {
+    expected: "a list of tables",
+    example: "",
+    fields: &CHECK_FIELDS,
+    field_shape,
+    list: |_| Map::new(),
+    is_listed_if_empty: false,
+};
+
+fn field_shape(field: &str) -> Shape {
+    if same_name(field, "checks") {
+        Shape::Tables(&CHECK_TABLES)
+    } else if ["tags", "meta", "headers"].iter().any(|table| same_name(field, table)) {
+        Shape::Table
+    } else {
+        Shape::Word
+    }
+}
 
 const MAX_STALE_TIME: Duration = Duration::from_secs(7 * 86_400);
 
@@ -53,6 +66,7 @@ const MAX_STALE_TIME: Duration = Duration::from_secs(7 * 86_400);
 pub(crate) struct ServiceSettings {
     pub(crate) configured: Definitions,
     pub(crate) stale_for: Duration,
+    pub(crate) check_networks: Vec<IpNet>,
 }
 
 fn stale_time(texts: &mut [String]) -> Result<Duration, Invalid> {
@@ -60,75 +74,33 @@ fn stale_time(texts: &mut [String]) -> Result<Duration, Invalid> {
     if time > MAX_STALE_TIME { Err(invalid(format!("`{}` exceeds the limit of 7 days", texts[0]))) } else { Ok(time) }
 }
 
-/// Adds a service. `texts` holds its name, followed by its fields as `field=value`, with one `tags=` for each tag.
+/// Parses networks. A single address is one too.
+fn networks(texts: &mut [String]) -> Result<Vec<IpNet>, Invalid> {
+    let mut networks = Vec::new();
+    for text in texts {
+        let network = text.trim().parse().or_else(|_| text.trim().parse::<IpAddr>().map(IpNet::from));
+        let help = || Some("give an address and a prefix length, as in 172.17.0.0/16".into());
+        let network = network.map_err(|_| Invalid { message: format!("`{text}` is not a network"), help: help() })?.trunc();
+        *text = network.to_string();
+        networks.push(network);
+    }
+    Ok(networks)
+}
+
+/// Adds an instance. `texts` holds the name of its table, followed by its fields.
 fn add_service(settings: &mut Settings, texts: &mut Vec<String>) -> Result<(), Invalid> {
-    let (name, fields) = texts.split_first_mut().ok_or_else(|| invalid("a service must have a name"))?;
-    let parsed = registration(fields).and_then(|registration| Definition::new(name, registration).map_err(invalid));
-    let definition = parsed.map_err(|why| Invalid { message: format!("service `{name}`: {}", why.message), ..why })?;
-    *name = definition.name().into();
+    let (table, fields) = texts.split_first_mut().ok_or_else(|| invalid("a service must have a name"))?;
+    let parsed = parse(table, fields).and_then(|(name, registration)| Definition::new(&name, registration).map_err(invalid));
+    let definition = parsed.map_err(|why| Invalid { message: format!("service `{table}`: {}", why.message), ..why })?;
+    *table = definition.id().into();
     let configured = &mut settings.edit::<ServiceSettings>().configured;
-    if configured.insert(name.clone(), Arc::new(definition)).is_some() {
-        return Err(invalid(format!("the service `{name}` is defined twice: names are not case-sensitive")));
+    if configured.insert(table.clone(), Arc::new(definition)).is_some() {
+        return Err(invalid(format!("the instance `{table}` is defined twice: names are not case-sensitive")));
     }
     if configured.len() > MAX_SERVICES_PER_NODE {
-        return Err(invalid(format!("too many services: a node has at most {MAX_SERVICES_PER_NODE}")));
+        return Err(invalid(format!("too many service instances: a node has at most {MAX_SERVICES_PER_NODE}")));
     }
     Ok(())
-}
-
-fn registration(fields: &[String]) -> Result<Registration, Invalid> {
-    let (mut registration, mut seen) = (Registration::default(), Vec::new());
-    for (given, text) in fields.iter().filter_map(|field| field.split_once('=')) {
-        let field = FIELDS.into_iter().find(|known| same_name(known, given)).ok_or_else(|| unknown_field(given))?;
-        if field != "tags" && seen.contains(&field) {
-            return Err(invalid(format!("`{field}` is set twice, with different spellings")));
-        }
-        seen.push(field);
-        set(&mut registration, field, text).map_err(|why| Invalid { message: format!("{field}: {}", why.message), ..why })?;
-    }
-    if !seen.contains(&"port") {
-        return Err(Invalid { message: "`port` is missing".into(), help: Some("add a line such as `port = 8080`".into()) });
-    }
-    Ok(registration)
-}
-
-fn set(registration: &mut Registration, field: &str, text: &str) -> Result<(), Invalid> {
-    let millis = || parse_duration(&mut [text.to_owned()]).map(|time| Some(u64::try_from(time.as_millis()).unwrap_or(u64::MAX)));
-    let count = || number(&mut [text.to_owned()], "a positive integer").map(Some);
-    match field {
-        "port" => registration.port = number(&mut [text.to_owned()], "a port between 1 and 65535")?,
-        "check_http" => registration.check_http = Some(text.into()),
-        "check_tcp" => registration.check_tcp = Some(text.into()),
-        "check_ttl" => registration.check_ttl_ms = millis()?,
-        "interval" => registration.interval_ms = millis()?,
-        "timeout" => registration.timeout_ms = millis()?,
-        "success_threshold" => registration.success_threshold = count()?,
-        "failure_threshold" => registration.failure_threshold = count()?,
-        "tls_skip_verify" => registration.tls_skip_verify = word(text, &[("true", true), ("false", false)])?.1,
-        _ => {
-            let (key, value) = decode_tag(text).ok_or_else(|| invalid(format!("`{text}` is not key=value")))?;
-            registration.tags.insert(key.into(), value.into());
-        }
-    }
-    Ok(())
-}
-
-fn unknown_field(field: &str) -> Invalid {
-    let help = match nearest(field, FIELDS.into_iter()) {
-        Some(near) => format!("did you mean `{near}`?"),
-        None => format!("the fields of a service are {}", FIELDS.join(", ")),
-    };
-    Invalid { message: format!("unknown field `{field}`"), help: Some(help) }
-}
-
-/// Returns the fields that were given for a service, as they appear in the configuration file.
-fn to_fields(definition: &Definition) -> Value {
-    let Ok(Value::Object(fields)) = serde_json::to_value(&definition.registration) else { unreachable!("a struct") };
-    let field = |(name, value): (String, Value)| match name.strip_suffix("_ms").zip(value.as_u64()) {
-        Some((name, ms)) => (name.to_owned(), humantime::format_duration(Duration::from_millis(ms)).to_string().into()),
-        None => (name, value),
-    };
-    Value::Object(fields.into_iter().map(field).collect())
 }
 
 pub(super) fn errors(settings: &Settings, values: &Values) -> Vec<Fault> {

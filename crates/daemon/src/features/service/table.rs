@@ -1,19 +1,19 @@
-//! The instances that run on this agent, and their form on disk.
+//! The instances that run on this agent.
 
 use super::LOG;
+use super::check::{Check, Kind};
 use super::check_state::CheckState;
-use super::definition::{Check, Definition};
+use super::definition::Definition;
 use super::monitor::{Monitor, Signals, now};
+use super::saved::{Saved, SavedInstance};
 use super::target::Reach;
 use bruit::service::{Service, Status};
-use bruit_api::service::Registration;
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::sync::Arc;
+use tokio::time::Instant;
 use tracing::warn;
 
-/// Definitions by name.
+/// Definitions by id.
 pub(crate) type Definitions = BTreeMap<String, Arc<Definition>>;
 
 /// Where a service is defined.
@@ -23,136 +23,180 @@ pub(super) enum Source {
     Api,
 }
 
-/// The contents of the saved file.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct Saved {
-    pub(super) services: BTreeMap<String, SavedInstance>,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct SavedInstance {
-    /// Absent for a service of the settings.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) registration: Option<Registration>,
-    draining: bool,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    ttl_expiry_ms: Option<u64>,
-    /// The port of the instance, if its HTTP or TCP check is passing.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    passing_port: Option<u16>,
-}
-
-/// A service on this agent. Clones share the check, which runs until the last one is dropped.
+/// An instance on this agent. Clones share the checks, which run until the last one is dropped.
 #[derive(Clone)]
 pub(super) struct LocalInstance {
     pub(super) definition: Arc<Definition>,
     pub(super) source: Source,
     pub(super) is_draining: bool,
-    pub(super) monitor: Arc<Monitor>,
+    /// One for each check of the definition.
+    monitors: Vec<Arc<Monitor>>,
+    registered: Instant,
 }
 
 impl LocalInstance {
-    /// Returns the service with its current status.
-    pub(super) fn service(&self) -> Service {
-        let service = self.definition.service.clone();
-        let service = match &self.monitor.state().verdict {
-            Ok(()) => service,
-            Err(reason) => service.with_status(Status::Failing).with_reason(reason),
-        };
-        if self.is_draining { service.with_status(Status::Draining) } else { service }
+    pub(super) fn checks(&self) -> impl Iterator<Item = (&Check, &Arc<Monitor>)> {
+        self.definition.checks.iter().zip(&self.monitors)
+    }
+
+    /// Returns the monitors of the HTTP and TCP checks.
+    pub(super) fn probes(&self) -> impl Iterator<Item = &Arc<Monitor>> {
+        self.checks().filter(|(check, _)| check.probe().is_some()).map(|(_, monitor)| monitor)
+    }
+
+    /// Returns the reason of the first check that fails.
+    fn failure(&self) -> Option<String> {
+        self.monitors.iter().find_map(|monitor| monitor.state().verdict.clone().err())
     }
 
     pub(super) fn awaits_first_probe(&self) -> bool {
-        matches!(self.definition.check, Check::Probe(_)) && !self.monitor.state().has_result
+        self.probes().any(|monitor| !monitor.state().has_result)
+    }
+
+    /// Returns when the instance is to be removed, if it keeps failing. A registration starts the time again.
+    pub(super) fn removal_time(&self) -> Option<Instant> {
+        let since = self.monitors.iter().filter_map(|monitor| monitor.failing_since()).min()?;
+        Some(since.max(self.registered) + self.definition.remove_after?)
     }
 
     fn saved(&self) -> SavedInstance {
-        let state = self.monitor.state();
-        let is_probe_passing = matches!(self.definition.check, Check::Probe(_)) && state.verdict.is_ok();
+        let service = &self.definition.service;
+        let is_registered = self.source == Source::Api;
+        let is_passing = self.probes().next().is_some() && self.probes().all(|monitor| monitor.state().verdict.is_ok());
+        let mut expiries = self.checks().filter(|(check, _)| check.ttl().is_some()).map(|(_, monitor)| monitor.state().expiry_ms);
         SavedInstance {
-            registration: (self.source == Source::Api).then(|| self.definition.registration.clone()),
+            name: (is_registered && service.name() != service.id()).then(|| service.name().into()),
+            registration: is_registered.then(|| self.definition.registration.clone()),
             draining: self.is_draining,
-            ttl_expiry_ms: state.expiry_ms,
-            passing_port: is_probe_passing.then(|| self.definition.service.port()),
+            ttl_expiry_ms: expiries.next().flatten(),
+            more_ttl_expiries_ms: expiries.collect(),
+            passing_port: is_passing.then(|| service.port()),
+            passing_address: service.address().filter(|_| is_passing).map(ToString::to_string),
         }
+    }
+}
+
+/// What the checks of an instance inherit from an earlier run, or from the instance that it replaces.
+#[derive(Default)]
+struct Inheritance {
+    is_draining: bool,
+    /// Whether a probe passes until its first result.
+    was_passing: bool,
+    /// The expiries of the TTL checks, in order.
+    expiries_ms: Vec<Option<u64>>,
+    /// The running checks, of which the unchanged ones continue.
+    running: Vec<(Kind, Arc<Monitor>)>,
+    /// Whether the instance is being restored, so that the initial status of its checks no longer applies.
+    is_restart: bool,
+}
+
+impl Inheritance {
+    fn of(saved: SavedInstance, was_passing: bool) -> Inheritance {
+        let expiries_ms = [saved.ttl_expiry_ms].into_iter().chain(saved.more_ttl_expiries_ms).collect();
+        Inheritance { is_draining: saved.draining, was_passing, expiries_ms, ..Inheritance::default() }
     }
 }
 
 /// The agent's instances. A change is made to a clone, which replaces the table once it is saved.
 #[derive(Clone)]
 pub(super) struct Table {
+    /// The instances by id.
     pub(super) instances: BTreeMap<String, LocalInstance>,
+    /// Whether the whole node is drained.
+    pub(super) is_draining: bool,
     pub(super) signals: Arc<Signals>,
-    /// The agent's HTTP listeners.
-    listeners: Arc<[SocketAddr]>,
+    /// What the checks of registered instances may reach.
+    pub(super) api_reach: Reach,
 }
 
 impl Table {
-    pub(super) fn new(listeners: Arc<[SocketAddr]>) -> Table {
-        Table { instances: BTreeMap::new(), signals: Arc::default(), listeners }
+    pub(super) fn new(api_reach: Reach) -> Table {
+        Table { instances: BTreeMap::new(), is_draining: false, signals: Arc::default(), api_reach }
     }
 
-    pub(super) fn reach(&self, source: Source) -> Reach {
-        match source {
-            Source::Settings => Reach::Anywhere,
-            Source::Api => Reach::ThisNode { listeners: Arc::clone(&self.listeners) },
+    /// Returns the instance with this id. The default id is in lower case, however the name was written.
+    pub(super) fn find(&self, id: &str) -> Option<&LocalInstance> {
+        self.instances.get(id).or_else(|| self.instances.get(&id.to_ascii_lowercase()))
+    }
+
+    /// Returns an instance with its current status.
+    pub(super) fn service(&self, instance: &LocalInstance) -> Service {
+        let mut service = instance.definition.service.clone();
+        if let Some(reason) = instance.failure() {
+            service = service.with_status(Status::Failing).with_reason(&reason);
         }
+        if instance.is_draining || self.is_draining { service.with_status(Status::Draining) } else { service }
     }
 
-    /// Adds an instance with the state that an earlier run saved. A check that was passing passes until its first result.
+    /// Returns all instances with their current status.
+    pub(super) fn services(&self) -> impl Iterator<Item = Service> {
+        self.instances.values().map(|instance| self.service(instance))
+    }
+
+    /// Adds an instance with the state that an earlier run saved. Checks that were passing pass until their first result.
     pub(super) fn restore(&mut self, definition: Arc<Definition>, source: Source, saved: &Saved) {
-        let saved = saved.services.get(definition.name()).cloned().unwrap_or_default();
-        let was_passing = saved.passing_port == Some(definition.service.port());
-        self.start(definition, source, &saved, was_passing);
+        let saved = saved.services.get(definition.id()).cloned().unwrap_or_default();
+        let service = &definition.service;
+        let was_passing =
+            saved.passing_port == Some(service.port()) && saved.passing_address == service.address().map(ToString::to_string);
+        self.start(definition, source, Inheritance { is_restart: true, ..Inheritance::of(saved, was_passing) });
     }
 
-    /// Adds or replaces an instance. A replacement keeps the drain and, on the same port, passes until its check fails.
+    /// Adds or replaces an instance. A replacement keeps the drain and, at the same address and port, passes until a check fails.
     pub(super) fn insert(&mut self, definition: Arc<Definition>, source: Source) {
-        let Some(old) = self.instances.get_mut(definition.name()) else {
-            return self.start(definition, source, &SavedInstance::default(), false);
+        let inheritance = match self.instances.get(definition.id()) {
+            Some(old) if old.definition.has_endpoint_of(&definition) => {
+                let running = old.checks().filter(|_| old.source == source);
+                let running = running.map(|(check, monitor)| (check.kind.clone(), Arc::clone(monitor))).collect();
+                Inheritance { running, ..Inheritance::of(old.saved(), old.failure().is_none()) }
+            }
+            old => Inheritance { is_draining: old.is_some_and(|old| old.is_draining), ..Inheritance::default() },
         };
-        let is_same_port = old.definition.service.port() == definition.service.port();
-        if is_same_port && old.source == source && old.definition.check == definition.check {
-            old.definition = definition;
-            return;
+        self.start(definition, source, inheritance);
+    }
+
+    fn start(&mut self, definition: Arc<Definition>, source: Source, inheritance: Inheritance) {
+        let Inheritance { is_draining, was_passing, expiries_ms, mut running, is_restart } = inheritance;
+        let reach = if source == Source::Api { self.api_reach.clone() } else { Reach::Anywhere };
+        let mut expiries_ms = expiries_ms.into_iter();
+        let mut monitors = Vec::new();
+        for check in &definition.checks {
+            let expiry_ms = check.ttl().and_then(|_| expiries_ms.next().flatten());
+            if let Some(at) = running.iter().position(|(kind, _)| *kind == check.kind) {
+                monitors.push(running.remove(at).1);
+                continue;
+            }
+            let starts_passing = check.is_initially_passing && !is_restart;
+            let mut state = CheckState::default();
+            match (&check.kind, expiry_ms) {
+                (Kind::Probe(_), _) if was_passing || starts_passing => state = CheckState::with_verdict(Ok(())),
+                (Kind::Ttl(ttl), Some(expiry_ms)) => state = CheckState::restored(expiry_ms, *ttl, now()),
+                (Kind::Ttl(ttl), None) if starts_passing => state.pass(*ttl, now()),
+                _ => {}
+            }
+            monitors.push(Arc::new(Monitor::start(definition.id(), &check.kind, reach.clone(), state, &self.signals)));
         }
-        let was_passing = is_same_port && old.monitor.state().verdict.is_ok();
-        let mut saved = old.saved();
-        saved.ttl_expiry_ms = saved.ttl_expiry_ms.filter(|_| is_same_port);
-        self.start(definition, source, &saved, was_passing);
+        let id = definition.id().to_owned();
+        self.instances.insert(id, LocalInstance { definition, source, is_draining, monitors, registered: Instant::now() });
     }
 
-    fn start(&mut self, definition: Arc<Definition>, source: Source, saved: &SavedInstance, was_passing: bool) {
-        let state = match (&definition.check, saved.ttl_expiry_ms) {
-            (Check::None, _) => CheckState::with_verdict(Ok(())),
-            (Check::Probe(_), _) if was_passing => CheckState::with_verdict(Ok(())),
-            (Check::Ttl(ttl), Some(expiry_ms)) => CheckState::restored(expiry_ms, *ttl, now()),
-            _ => CheckState::default(),
-        };
-        let name = definition.name().to_owned();
-        let monitor = Arc::new(Monitor::start(&name, &definition.check, self.reach(source), state, &self.signals));
-        self.instances.insert(name, LocalInstance { definition, source, is_draining: saved.draining, monitor });
-    }
-
-    /// Replaces the services of the settings, which supersede registrations of the same name.
+    /// Replaces the instances of the settings, which supersede registrations with the same id.
     pub(super) fn configure(&mut self, configured: &Definitions) {
-        self.instances.retain(|name, instance| instance.source == Source::Api || configured.contains_key(name));
-        for (name, definition) in configured {
-            if self.instances.get(name).is_some_and(|instance| instance.source == Source::Api) {
-                log_superseded(name);
+        self.instances.retain(|id, instance| instance.source == Source::Api || configured.contains_key(id));
+        for (id, definition) in configured {
+            if self.instances.get(id).is_some_and(|instance| instance.source == Source::Api) {
+                log_superseded(id);
             }
             self.insert(Arc::clone(definition), Source::Settings);
         }
     }
 
     pub(super) fn saved(&self) -> Saved {
-        let all = self.instances.iter().map(|(name, instance)| (name.clone(), instance.saved()));
-        Saved { services: all.filter(|(_, saved)| *saved != SavedInstance::default()).collect() }
+        let all = self.instances.iter().map(|(id, instance)| (id.clone(), instance.saved()));
+        Saved { services: all.filter(|(_, saved)| *saved != SavedInstance::default()).collect(), draining: self.is_draining }
     }
 }
 
 pub(super) fn log_superseded(service: &str) {
-    warn!(target: LOG, service, "the settings define this service, so its registration over the API is discarded");
+    warn!(target: LOG, service, "the settings define this instance, so its registration over the API is discarded");
 }

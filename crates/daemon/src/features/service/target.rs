@@ -1,18 +1,23 @@
-//! Resolves the target of a check, and confines the checks that were registered over the API to this node.
+//! Resolves the target of a check, and confines the checks that were registered over the API to this node and the
+//! networks that the settings list.
 
 use if_addrs::Interface;
+use ipnet::IpNet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
 use std::sync::Arc;
+use tokio::sync::watch;
 use tokio::task::{JoinHandle, spawn_blocking};
 
 /// The addresses to which a check may connect.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug)]
 pub(super) enum Reach {
     Anywhere,
     /// The node's own addresses, except for the agent's HTTP listeners. The API may trust a local caller, and the forwarder
     /// passes requests on to other nodes.
     ThisNode {
         listeners: Arc<[SocketAddr]>,
+        /// Further networks, which a reload may change.
+        networks: watch::Receiver<Vec<IpNet>>,
     },
 }
 
@@ -42,8 +47,14 @@ impl Reach {
         let (mut permitted, mut error) = (Vec::new(), TargetError::Unresolved);
         for address in resolved.into_iter().map(destination) {
             match self {
-                Reach::ThisNode { .. } if !is_own(address, interfaces) => error = TargetError::OtherHost,
-                Reach::ThisNode { listeners } if listeners.iter().any(|listener| accepts(*listener, address)) => {
+                Reach::ThisNode { networks, .. } if !is_own(address, interfaces) => {
+                    if networks.borrow().iter().any(|network| network.contains(&address.ip())) {
+                        permitted.push(address);
+                    } else {
+                        error = TargetError::OtherHost;
+                    }
+                }
+                Reach::ThisNode { listeners, .. } if listeners.iter().any(|listener| accepts(*listener, address)) => {
                     error = TargetError::AgentListener;
                 }
                 _ => permitted.push(address),
@@ -94,7 +105,7 @@ impl Target {
     /// Returns the permitted addresses that the host has now. Cancel safe.
     pub(super) async fn resolve(&mut self) -> Resolution {
         if let Ok(ip) = self.host.parse::<IpAddr>()
-            && (ip.is_loopback() || self.reach == Reach::Anywhere)
+            && (ip.is_loopback() || matches!(self.reach, Reach::Anywhere))
         {
             return self.reach.filter([SocketAddr::new(ip, self.port)], &[]);
         }
@@ -102,7 +113,8 @@ impl Target {
         let look_up = move || {
             let resolved = target.to_socket_addrs().map_err(|_| TargetError::Unresolved)?;
             // Without the list of interfaces, only loopback addresses are permitted.
-            let interfaces = if reach == Reach::Anywhere { Vec::new() } else { if_addrs::get_if_addrs().unwrap_or_default() };
+            let interfaces =
+                if matches!(reach, Reach::Anywhere) { Vec::new() } else { if_addrs::get_if_addrs().unwrap_or_default() };
             reach.filter(resolved, &interfaces)
         };
         let resolution = self.lookup.get_or_insert_with(|| spawn_blocking(look_up)).await;
@@ -128,7 +140,8 @@ mod tests {
         let v6 =
             if_addrs::Ifv6Addr { ip: "fe80::1".parse().unwrap(), netmask: [255; 16].into(), prefixlen: 128, broadcast: None };
         let interfaces = [if_addrs::IfAddr::V4(v4), if_addrs::IfAddr::V6(v6)].map(interface);
-        let reach = Reach::ThisNode { listeners: ["127.0.0.1:7980", "[::]:8000"].map(|at| at.parse().unwrap()).into() };
+        let listeners = ["127.0.0.1:7980", "[::]:8000"].map(|at| at.parse().unwrap()).into();
+        let reach = Reach::ThisNode { listeners, networks: watch::channel(vec!["198.51.100.0/24".parse().unwrap()]).1 };
         let permitted = reach.filter(addresses.iter().map(|at| at.parse().unwrap()), &interfaces)?;
         Ok(permitted.iter().map(SocketAddr::to_string).collect::<Vec<_>>().join(" "))
     }
@@ -143,6 +156,12 @@ mod tests {
         }
         assert_eq!(filter(&["192.0.2.2:80", "0.0.0.0:80"]).as_deref(), Ok("127.0.0.1:80"));
         assert_eq!(filter(&[]), Err(TargetError::Unresolved));
+    }
+
+    #[test]
+    fn a_listed_network_is_permitted_on_every_port() {
+        assert_eq!(filter(&["[::ffff:198.51.100.7]:8000"]).as_deref(), Ok("198.51.100.7:8000"));
+        assert_eq!(filter(&["198.51.101.7:80"]), Err(TargetError::OtherHost));
     }
 
     #[test]

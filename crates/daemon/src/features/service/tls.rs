@@ -1,8 +1,7 @@
 //! The TLS handshake of https checks.
 
-use super::definition::Verification;
+use super::check::Tls;
 use bruit_tls::{Refusal, Verifier};
-use rustls::pki_types::ServerName;
 use std::io;
 use std::sync::{Arc, LazyLock};
 use tokio::net::TcpStream;
@@ -21,17 +20,15 @@ static HAS_ROOTS: LazyLock<watch::Receiver<bool>> = LazyLock::new(|| {
 });
 
 /// Performs the handshake. The error is the reason for the failed check.
-pub(super) async fn connect(stream: TcpStream, host: &str, verification: Verification) -> Result<TlsStream<TcpStream>, String> {
-    let verifier = match verification {
-        Verification::SystemRoots => {
-            HAS_ROOTS.clone().wait_for(|is_loaded| *is_loaded).await.map_err(|_| "cannot read the root certificates")?;
-            Verifier::with_system_roots(Vec::new())
-        }
-        Verification::Skip => Verifier::insecure(),
+pub(super) async fn connect(stream: TcpStream, tls: &Tls) -> Result<TlsStream<TcpStream>, String> {
+    let verifier = if tls.skips_verification {
+        Verifier::insecure()
+    } else {
+        HAS_ROOTS.clone().wait_for(|is_loaded| *is_loaded).await.map_err(|_| "cannot read the root certificates")?;
+        Verifier::with_system_roots(Vec::new())
     };
-    let name = ServerName::try_from(host.to_owned()).map_err(|_| "invalid TLS server name")?;
     let connector = TlsConnector::from(Arc::new(verifier.client().with_no_client_auth()));
-    connector.connect(name, stream).await.map_err(|error| reason(&error))
+    connector.connect(tls.server_name.clone(), stream).await.map_err(|error| reason(&error))
 }
 
 fn reason(error: &io::Error) -> String {

@@ -123,7 +123,7 @@ function section(id, title, ...content) {
 export function tagList(tags, limit) {
   const all = Object.entries(tags);
   const items = all.slice(0, limit).map(([key, value]) => {
-    return h("li", {}, h("span", { class: "soft" }, literal(key), "="), literal(value));
+    return value === "" ? h("li", {}, literal(key)) : h("li", {}, h("span", { class: "soft" }, literal(key), "="), literal(value));
   });
   return h("ul", { class: "tags" }, ...items, all.length > limit ? h("li", {}, `+${all.length - limit} more`) : null);
 }
@@ -181,7 +181,8 @@ function outcome({ how, heard_from }) {
 
 /** @param {StateValue} value */
 function isService({ namespace, key, value }) {
-  return namespace === undefined && /^@[a-z0-9-]+$/.test(key) && value.startsWith("service/1 ");
+  if (namespace !== undefined) return false;
+  return key.startsWith("@:") ? value.startsWith("service/2 ") : /^@[a-z0-9-]+$/.test(key) && value.startsWith("service/1 ");
 }
 
 /**
@@ -196,7 +197,8 @@ function isInternal(entry) {
 
 /** @param {StateValue[]} services */
 function serviceList(services) {
-  const names = services.map(({ key }) => key.slice(1));
+  const named = services.map(({ key, value }) => (key.startsWith("@:") ? (value.split("\t")[1] ?? "") : key.slice(1)));
+  const names = [...new Set(named)].sort();
   const items = names.map((service) => h("li", {}, h("a", { href: href("services", { service }) }, literal(service))));
   return h("ul", { class: "tags" }, ...items);
 }

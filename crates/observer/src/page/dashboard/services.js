@@ -31,6 +31,9 @@ const MAX_ROW_TAGS = 16;
 /** @param {string} text @param {string} style The member status whose colour and symbol to use. */
 const label = (text, style) => h("span", { class: `says ${style}` }, text);
 
+/** A second line in a cell. @param {string | HTMLElement} content */
+const detail = (content) => h("div", { class: "soft small" }, content);
+
 /** The conditions of a service, worst first. */
 const CONDITIONS = [
   { text: "failing", style: "dead" },
@@ -67,19 +70,21 @@ const statusOf = ({ status, healthy }) => (status === "passing" && !healthy ? "d
 /** @type {Table<Instance>} */
 const INSTANCES = {
   label: "Instances",
-  columns: [["node", "Node"], ["status", "Status"], ["address", "Address"], ["reason", "Reason"], ["tags", "Tags"]],
-  name: ({ node }) => node,
+  columns: [["node", "Node and id"], ["status", "Status"], ["address", "Address"], ["reason", "Reason"], ["tags", "Tags"]],
+  name: ({ node, id, service }) => (id === service ? node : `${node}\t${id}`),
   text(instance) {
-    const tags = Object.entries(instance.tags).map(([key, value]) => `${key}=${value}`);
-    return [instance.node, statusOf(instance), endpoint(instance), instance.reason ?? "", ...tags].join(" ");
+    const tags = Object.entries({ ...instance.meta, ...instance.tags }).map(([key, value]) => `${key}=${value}`);
+    return [instance.node, instance.id, statusOf(instance), endpoint(instance), instance.reason ?? "", ...tags].join(" ");
   },
   rank: ({ healthy, status }) => (healthy ? 2 : status === "draining" ? 1 : 0),
   cells(instance, { me }) {
     const link = h("a", { href: href("members", { member: instance.node }) }, literal(instance.node));
+    const local = instance.node === me ? h("span", { class: "soft small local" }, "this agent") : null;
+    const id = instance.id === instance.service ? null : detail(literal(instance.id));
     return [
-      h("th", { scope: "row" }, link, instance.node === me ? h("span", { class: "soft small local" }, "this agent") : null),
+      h("th", { scope: "row" }, link, local, id),
       h("td", {}, label(statusOf(instance), ["dead", "left", "alive"][INSTANCES.rank(instance)])),
-      h("td", { class: "mono" }, endpoint(instance)),
+      h("td", { class: "mono" }, endpoint(instance), instance.weight === 1 ? null : detail(`weight ${instance.weight}`)),
       h("td", {}, instance.reason ? literal(instance.reason) : null),
       h("td", {}, tagList(instance.tags, MAX_ROW_TAGS)),
     ];

@@ -51,9 +51,13 @@
 
 /** @typedef {{name: string, healthy: number, instances: number}} ServiceSummary */
 /**
- * A service on one node.
+ * An instance of a service.
  * @typedef {object} Instance
+ * @property {string} service
  * @property {string} node
+ * @property {string} id
+ * @property {number} weight
+ * @property {Record<string, string>} [meta]
  * @property {string} address
  * @property {number} port
  * @property {Record<string, string>} tags

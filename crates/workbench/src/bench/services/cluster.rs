@@ -22,6 +22,8 @@ use std::time::{Duration, Instant};
 pub(super) const SEED: usize = 0;
 /// The time limit for a change to reach DNS.
 const TIMEOUT: Duration = Duration::from_secs(120);
+/// The tag of the registered services.
+pub(super) const TAG: &str = "stable";
 const SERVICE_PORT: u16 = 8080;
 /// The TTL of a check, which must not expire during a trial.
 const CHECK_TTL_S: u64 = 3_600;
@@ -80,13 +82,14 @@ impl Cluster {
         let Some((program, key)) = &self.consul else {
             let mut command = self.agents.workspace.production_agent(&name(agent), SocketAddr::new(host(agent), gossip), seed)?;
             command.arg(format!("--dns={}", self.dns_address(agent)));
+            command.arg(format!("--consul={}", self.http_address(agent)));
             return Ok(command);
         };
         let settings = json!({
             "node_name": name(agent), "data_dir": name(agent), "bind_addr": host(agent), "client_addr": host(agent),
             "ports": { "serf_lan": gossip, "serf_wan": -1, "dns": dns, "http": consul_http, "server": consul_rpc },
             "server": agent == SEED, "bootstrap": agent == SEED, "retry_join": seed.as_slice(), "retry_interval": "1s",
-            "encrypt": key, "disable_update_check": true,
+            "encrypt": key, "disable_update_check": true, "limits": { "http_max_conns_per_client": 10_000 },
             // Without TXT records for node metadata, both systems send the same records.
             "dns_config": { "enable_additional_node_meta_txt": false },
         });
@@ -109,13 +112,18 @@ impl Cluster {
         SocketAddr::new(host(agent), self.ports.dns)
     }
 
+    /// Returns the address at which an agent serves Consul's API.
+    pub(super) fn http_address(&self, agent: usize) -> SocketAddr {
+        SocketAddr::new(host(agent), self.ports.consul_http)
+    }
+
     pub(super) fn service_name(&self, service: &str) -> String {
         format!("{service}.service.{}.", self.domain())
     }
 
     async fn send(&self, agent: usize, method: &str, path: &str, body: Option<Value>) -> Result<()> {
         let mut api = match self.consul {
-            Some(_) => ApiClient::connect_tcp(SocketAddr::new(host(agent), self.ports.consul_http)).await?,
+            Some(_) => ApiClient::connect_tcp(self.http_address(agent)).await?,
             None => self.agents.workspace.api(&name(agent)).await?,
         };
         api.send(method, path, body.map(|body| body.to_string()).unwrap_or_default().into()).await.map(drop)
@@ -125,9 +133,12 @@ impl Cluster {
     pub(super) async fn register(&self, agent: usize, service: &str) -> Result<()> {
         let (path, body) = if self.consul.is_some() {
             let check = json!({ "TTL": format!("{CHECK_TTL_S}s") });
-            ("/v1/agent/service/register".into(), json!({ "Name": service, "Port": SERVICE_PORT, "Check": check }))
+            ("/v1/agent/service/register".into(), json!({ "Name": service, "Port": SERVICE_PORT, "Tags": [TAG], "Check": check }))
         } else {
-            (format!("/v1/services/{service}"), json!({ "port": SERVICE_PORT, "check_ttl_ms": CHECK_TTL_S * 1_000 }))
+            (
+                format!("/v1/services/{service}"),
+                json!({ "port": SERVICE_PORT, "tags": [TAG], "check_ttl_ms": CHECK_TTL_S * 1_000 }),
+            )
         };
         self.send(agent, "PUT", &path, Some(body)).await?;
         self.report(agent, service, "pass").await

@@ -1,11 +1,11 @@
 //! Real Serf and Consul agents.
 
-use crate::debian::{may_install, run};
+use crate::debian::run;
 use crate::machine::{Agent, Machine};
 use crate::share;
 use crate::wait::{self, poll};
 use std::fs::{self, File};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Stdio};
 
 /// A running agent, killed with SIGKILL on drop.
@@ -102,27 +102,4 @@ impl Peer {
         let is_warning = |line: &&str| has(line, ["[WARN", "[ERR"]) && has(line, ["memberlist", "serf"]);
         self.log().lines().filter(is_warning).map(str::to_owned).collect()
     }
-}
-
-/// Returns the path of Consul, or the reason to skip the test. Debian has no package, so it comes from conda-forge.
-///
-/// # Panics
-/// If installing is allowed and fails.
-pub(super) fn consul_program() -> Result<PathBuf, String> {
-    let prefix = Path::new(env!("CARGO_TARGET_TMPDIR")).join("consul");
-    let find = || {
-        let path = std::env::var_os("PATH").unwrap_or_default();
-        let mut programs = std::env::split_paths(&path).chain([prefix.join("bin")]).map(|folder| folder.join("consul"));
-        programs.find(|program| program.is_file())
-    };
-    if let Some(program) = find() {
-        return Ok(program);
-    }
-    may_install("consul")?;
-    let mut install = Command::new("micromamba");
-    install.args(["create", "--yes", "--quiet", "--override-channels", "--channel", "conda-forge", "--prefix"]);
-    if let Err(why) = run(install.arg(&prefix).arg("consul")) {
-        panic!("cannot install Consul; put it or micromamba on PATH, or unset BRUIT_TEST_INSTALL to skip: {why}");
-    }
-    Ok(find().expect("the package has the program"))
 }

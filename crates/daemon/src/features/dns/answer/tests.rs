@@ -8,9 +8,12 @@ use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
+#[derive(Default)]
 struct TestInstance {
     node: String,
-    address: IpAddr,
+    addresses: Addresses,
+    host_name: Option<&'static str>,
+    tags: bruit::Tags,
     is_healthy: bool,
     reads: Cell<u32>,
 }
@@ -20,7 +23,7 @@ struct TestDirectory {
     is_stale: bool,
     services: BTreeMap<&'static str, Vec<TestInstance>>,
     /// Keyed by the name in lower case.
-    nodes: BTreeMap<String, IpAddr>,
+    nodes: BTreeMap<String, Addresses>,
 }
 
 impl Directory for TestDirectory {
@@ -36,11 +39,27 @@ impl Directory for TestDirectory {
 
     fn endpoint(instance: &TestInstance) -> Option<Endpoint<'_>> {
         instance.reads.set(instance.reads.get() + 1);
-        instance.is_healthy.then_some(Endpoint { node: &instance.node, address: instance.address, port: 8080 })
+        instance.is_healthy.then_some(Endpoint {
+            node: &instance.node,
+            addresses: instance.addresses,
+            host_name: instance.host_name,
+            port: 8080,
+            weight: 1,
+        })
     }
 
-    fn node_address(&self, name: &str) -> Option<IpAddr> {
-        self.nodes.get(&name.to_ascii_lowercase()).copied()
+    fn tags(instance: &TestInstance) -> &bruit::Tags {
+        &instance.tags
+    }
+
+    /// Selection belongs to the catalog, so only selectors without tags match here.
+    fn predicate<'a>(&'a self, selector: &'a Selector) -> impl Fn(&TestInstance) -> bool {
+        let is_plain = *selector == Selector::new(selector.service());
+        move |_| is_plain
+    }
+
+    fn node_addresses(&self, name: &str) -> Addresses {
+        self.nodes.get(&name.to_ascii_lowercase()).copied().unwrap_or_default()
     }
 
     fn nodes(&self) -> impl Iterator<Item = &str> {
@@ -50,8 +69,15 @@ impl Directory for TestDirectory {
 
 impl TestDirectory {
     fn add(&mut self, service: &'static str, node: &str, address: IpAddr, is_healthy: bool) {
-        self.nodes.entry(node.to_ascii_lowercase()).or_insert(address);
-        self.services.entry(service).or_default().push(TestInstance { node: node.into(), address, is_healthy, reads: 0.into() });
+        self.insert(
+            service,
+            TestInstance { node: node.into(), addresses: [Some(address), None], is_healthy, ..Default::default() },
+        );
+    }
+
+    fn insert(&mut self, service: &'static str, instance: TestInstance) {
+        self.nodes.entry(instance.node.to_ascii_lowercase()).or_insert(instance.addresses);
+        self.services.entry(service).or_default().push(instance);
     }
 
     fn small() -> TestDirectory {
@@ -92,7 +118,14 @@ fn address(index: u32) -> IpAddr {
 }
 
 fn zone(domain: &str) -> Zone {
-    Zone { domain: name(domain), ttl: 5, server: Ipv4Addr::LOCALHOST.into() }
+    Zone {
+        domain: name(domain),
+        ttl: 5,
+        server: Ipv4Addr::LOCALHOST.into(),
+        datacenter: "dc1".into(),
+        prefers_zone: false,
+        seed: 1,
+    }
 }
 
 fn name(text: &str) -> Name {
@@ -144,6 +177,68 @@ fn service_resolves_to_the_distinct_addresses_of_healthy_instances() {
         let targets = ["a", "a2", "b.example.org", "d"].map(|node| format!("1 1 8080 {node}.node.bruit."));
         assert_eq!(data(&response.answers), targets);
         assert_eq!(data(&response.additionals), ["10.0.0.1", "10.0.0.1", "10.0.0.2", "2001:db8::4"]);
+    }
+}
+
+#[test]
+fn an_instance_has_addresses_of_both_families() {
+    let mut directory = TestDirectory::default();
+    for (service, node) in [("web", "a"), ("db", "not a host")] {
+        let addresses = [Some(address(1)), "2001:db8::1".parse().ok()];
+        directory.insert(service, TestInstance { node: node.into(), addresses, is_healthy: true, ..Default::default() });
+        let response = directory.ask(&format!("{service}.service.bruit"), RecordType::SRV);
+        assert_eq!((response.answers.len(), data(&response.additionals)), (1, vec!["10.0.0.1".into(), "2001:db8::1".into()]));
+        for name in [format!("{service}.service.bruit"), response.additionals[0].name.to_ascii()] {
+            assert_eq!(data(&directory.ask(&name, RecordType::A).answers), ["10.0.0.1"]);
+            assert_eq!(data(&directory.ask(&name, RecordType::AAAA).answers), ["2001:db8::1"]);
+        }
+    }
+}
+
+#[test]
+fn a_host_name_is_an_alias_unless_other_instances_have_addresses() {
+    let longest = format!("{}a", "a.".repeat(126)).leak();
+    let mut directory = TestDirectory::small();
+    for (service, host_name) in [("web", "w.example.org"), ("db", "db.example.org"), ("near", "a.node.bruit"), ("long", longest)]
+    {
+        directory.insert(
+            service,
+            TestInstance { node: "a".into(), host_name: Some(host_name), is_healthy: true, ..Default::default() },
+        );
+        let targets = data(&directory.ask(&format!("{service}.service.bruit"), RecordType::SRV).answers);
+        assert!(targets.contains(&format!("1 1 8080 {host_name}.")), "{targets:?}");
+    }
+    assert_eq!(data(&directory.ask("web.service.bruit", RecordType::A).answers), ["10.0.0.1", "10.0.0.2"]);
+    assert_eq!(data(&directory.ask("db.service.bruit", RecordType::AAAA).answers), ["db.example.org."]);
+    assert_eq!(data(&directory.ask("near.service.bruit", RecordType::A).answers), ["10.0.0.1", "a.node.bruit."]);
+}
+
+#[test]
+fn a_truncated_srv_answer_keeps_the_same_instances() {
+    let directory = TestDirectory::large(100);
+    let request = query("web.service.bruit", RecordType::SRV, Some(1232)).to_vec().unwrap();
+    let selection = |agent, query| {
+        let mut buffer = Vec::new();
+        let zone = Zone { seed: agent, ..zone("bruit") };
+        answer(&request, Transport::Udp, &zone, Some(&directory), &mut Rng::seeded(query), &mut buffer).unwrap();
+        data(&Message::from_vec(&buffer).unwrap().answers)
+    };
+    assert_eq!(selection(1, 1), selection(1, 2));
+    assert_ne!(selection(1, 1), selection(2, 1));
+}
+
+#[test]
+fn formerr_keeps_the_opt_record() {
+    let changes: [fn(&mut Message); 3] = [
+        |request| request.queries.clear(),
+        |request| request.queries.push(Query::new()),
+        |request| request.additionals.push(Record::from(&Edns::new())),
+    ];
+    for change in changes {
+        let mut request = query("web.service.bruit", RecordType::A, Some(1232));
+        change(&mut request);
+        let (response, _) = TestDirectory::small().send(&request, Transport::Udp);
+        assert_eq!((response.response_code, response.edns.is_some()), (ResponseCode::FormErr, true));
     }
 }
 

@@ -23,7 +23,7 @@ const MAX_LARGE_BODIES: usize = 8;
 static LARGE_BODIES: Semaphore = Semaphore::const_new(MAX_LARGE_BODIES);
 
 /// Raises the body limit of a route that takes values.
-pub(super) fn large<S: Clone + Send + Sync + 'static>(route: MethodRouter<S>) -> MethodRouter<S> {
+pub(crate) fn large<S: Clone + Send + Sync + 'static>(route: MethodRouter<S>) -> MethodRouter<S> {
     route.layer::<_, Infallible>(from_fn(receive)).layer(DefaultBodyLimit::max(MAX_BODY))
 }
 

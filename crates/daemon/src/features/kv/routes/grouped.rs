@@ -12,21 +12,23 @@ use std::time::Duration;
 const PAGE_BYTES: usize = MAX_VALUE;
 
 /// The parameters of one page.
-pub(super) struct Listing {
-    pub(super) prefix: String,
-    pub(super) delimiter: String,
-    pub(super) after: Option<String>,
-    pub(super) limit: usize,
-    pub(super) cut: usize,
+#[derive(Clone)]
+pub(crate) struct Listing {
+    pub(crate) prefix: String,
+    /// No keys are grouped if it is empty.
+    pub(crate) delimiter: String,
+    pub(crate) after: Option<String>,
+    pub(crate) limit: usize,
+    pub(crate) cut: usize,
 }
 
 /// The contents of one page.
 #[derive(Default)]
-struct Found {
+pub(crate) struct Found {
     /// The entries, whose values may be truncated, each with the full size of its value.
-    entries: Vec<(Entry, usize)>,
-    prefixes: Vec<String>,
-    last: Option<String>,
+    pub(crate) entries: Vec<(Entry, usize)>,
+    pub(crate) prefixes: Vec<String>,
+    pub(crate) last: Option<String>,
 }
 
 impl Listing {
@@ -36,10 +38,14 @@ impl Listing {
             return Err(Problem::bad_request("`delimiter` is empty: give one such as `/`, or omit it"));
         }
         let cut = self.cut;
-        let Found { entries, prefixes, last } = node.handle().inspect(move |full| self.read(full)).await??;
+        let Found { entries, prefixes, last } = self.find(node).await?;
         let names = Names::with_history(node).await?;
         let keys = entries.iter().map(|(entry, size)| api::Entry { size: *size, ..describe(entry, cut, &names) }).collect();
         Ok(Page { keys, prefixes: Some(prefixes), next: last })
+    }
+
+    pub(crate) async fn find(self, node: &Node) -> Result<Found, CallError> {
+        node.handle().inspect(move |full| self.read(full)).await?
     }
 
     fn read(&self, full: &Full) -> Result<Found, CallError> {
@@ -66,7 +72,7 @@ impl Listing {
 
     /// Returns the common prefix of the group that `key` belongs to, if any.
     fn group<'a>(&self, key: &'a str) -> Option<&'a str> {
-        let at = key.strip_prefix(&self.prefix)?.find(&self.delimiter)?;
+        let at = key.strip_prefix(&self.prefix)?.find(&self.delimiter).filter(|_| !self.delimiter.is_empty())?;
         Some(&key[..self.prefix.len() + at + self.delimiter.len()])
     }
 

@@ -1,0 +1,144 @@
+//! Consul's HTTP API, and the DNS names that bruit shares with Consul.
+#![cfg(target_os = "linux")]
+
+mod blocking;
+mod clients;
+mod comparison;
+
+use crate::machine::{Agent, Machine};
+use crate::share;
+use crate::wait::TIMEOUT;
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::io::{self, ErrorKind, Read, Write};
+use std::net::TcpStream;
+
+/// The address of an HTTP server.
+#[derive(Clone)]
+struct Api(String);
+
+#[derive(Debug)]
+struct Response {
+    status: u16,
+    /// By name in lower case.
+    headers: BTreeMap<String, String>,
+    body: String,
+}
+
+impl Api {
+    fn new() -> Api {
+        Api(share::address())
+    }
+
+    /// Starts an agent that serves this address.
+    fn start(&self, machine: &Machine, name: &str, extra_args: &[&str]) -> (Agent, String) {
+        machine.start(name, &[&["--consul", &self.0], extra_args].concat())
+    }
+
+    /// Sends `METHOD PATH [BODY]`. With HTTP/1.0, the response is not chunked and ends with the connection.
+    fn open(&self, request: &str) -> io::Result<TcpStream> {
+        let (method, rest) = request.split_once(' ').expect("a method");
+        let (path, body) = rest.split_once(' ').unwrap_or((rest, ""));
+        let mut stream = TcpStream::connect(&self.0)?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
+        let text = format!("{method} {path} HTTP/1.0\r\nHost: {}\r\nContent-Length: {}\r\n\r\n{body}", self.0, body.len());
+        stream.write_all(text.as_bytes())?;
+        Ok(stream)
+    }
+
+    fn try_send(&self, request: &str) -> io::Result<Response> {
+        Response::read(self.open(request)?)
+    }
+
+    #[track_caller]
+    fn send(&self, request: &str) -> Response {
+        self.try_send(request).expect(request)
+    }
+
+    /// Sends a request that must succeed.
+    #[track_caller]
+    fn ok(&self, request: &str) -> Response {
+        let response = self.send(request);
+        assert_eq!(response.status, 200, "{request}: {}", response.body);
+        response
+    }
+}
+
+impl Response {
+    fn read(mut stream: TcpStream) -> io::Result<Response> {
+        let mut text = String::new();
+        stream.read_to_string(&mut text)?;
+        let (head, body) = text.split_once("\r\n\r\n").ok_or(ErrorKind::UnexpectedEof)?;
+        let status = head.split(' ').nth(1).and_then(|code| code.parse().ok()).ok_or(ErrorKind::InvalidData)?;
+        let headers =
+            head.lines().filter_map(|line| line.split_once(": ")).map(|(name, value)| (name.to_lowercase(), value.into()));
+        Ok(Response { status, headers: headers.collect(), body: body.into() })
+    }
+
+    fn json(&self) -> Value {
+        serde_json::from_str(&self.body).unwrap_or_default()
+    }
+
+    #[track_caller]
+    fn index(&self) -> u64 {
+        self.headers.get("x-consul-index").and_then(|index| index.parse().ok()).unwrap_or_else(|| panic!("{self:?}"))
+    }
+}
+
+#[test]
+fn what_needs_consensus_or_is_missing_is_refused_with_501() {
+    let machine = Machine::new();
+    let api = Api::new();
+    let _agent = api.start(&machine, "a", &[]);
+    for (request, reason) in [
+        ("PUT /v1/kv/key?cas=0 value", "consensus"),
+        ("DELETE /v1/kv/key?cas=1", "consensus"),
+        ("PUT /v1/kv/key?acquire=session value", "consensus"),
+        ("PUT /v1/kv/key?flags=1 value", "flags"),
+        ("PUT /v1/session/create", "consensus"),
+        ("PUT /v1/txn []", "consensus"),
+        ("PUT /v1/catalog/register {}", "belongs to its agent"),
+        ("PUT /v1/agent/check/register {}", "belongs to an instance"),
+        ("GET /v1/health/service/web?filter=Service.Port==80", "filter"),
+        ("GET /v1/catalog/services?ns=other", "namespace"),
+        ("GET /v1/health/connect/web", "not supported"),
+        ("POST /v1/kv/key", "not supported"),
+        ("GET /ui/", "not supported"),
+    ] {
+        let response = api.send(request);
+        assert!(response.status == 501 && response.body.contains(reason), "{request}: {response:?}");
+    }
+    assert_eq!(api.send("GET /v1/kv/key").status, 404);
+}
+
+#[test]
+fn an_agent_without_its_cluster_answers_503_and_accepts_registrations() {
+    let machine = Machine::new();
+    let api = Api::new();
+    let _agent = api.start(&machine, "a", &["--join", &share::address()]);
+    for path in ["catalog/services", "catalog/nodes", "health/service/web", "health/state/any?index=1", "kv/key", "kv/?keys"] {
+        assert_eq!(api.send(&format!("GET /v1/{path}")).status, 503, "{path}");
+    }
+    assert_eq!(api.ok("GET /v1/status/leader").json(), "");
+    api.ok(r#"PUT /v1/agent/service/register {"name":"web","id":"a/b:c","port":80,"check":{"ttl":"1h"}}"#);
+    api.ok("PUT /v1/agent/check/pass/service%3Aa%2Fb%3Ac");
+    assert_eq!(api.ok("GET /v1/agent/checks").json()["service:a/b:c"]["Status"], "passing");
+}
+
+#[test]
+fn oversized_bodies_and_listings_are_refused() {
+    let machine = Machine::new();
+    let api = Api::new();
+    let _agent = api.start(&machine, "a", &[]);
+    let value = "v".repeat(1 << 20);
+    assert_eq!(api.send(&format!("PUT /v1/kv/large/0 {value}v")).status, 413);
+    for i in 0..25 {
+        api.ok(&format!("PUT /v1/kv/large/{i} {value}"));
+    }
+    let refused = api.send("GET /v1/kv/large?recurse");
+    assert!(refused.status == 413 && refused.body.contains("32 MiB"), "{}", refused.status);
+    assert_eq!(api.ok("GET /v1/kv/large?keys").json().as_array().map(Vec::len), Some(25));
+    let refused =
+        api.send(&format!(r#"PUT /v1/agent/service/register {{"Name":"web","Port":1,"Meta":{{"k":"{}"}}}}"#, &value[..600]));
+    assert!(refused.status == 400 && refused.body.contains("limit is 600"), "{refused:?}");
+}

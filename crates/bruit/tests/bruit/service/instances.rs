@@ -1,0 +1,126 @@
+//! Several instances on a node, their selection, and what release 0.2.0 sees of them.
+
+use super::simulated::{current, lossy, observe, secs, settle, web_cluster};
+use super::web;
+use crate::network::start;
+use bruit::service::{Address, MAX_SERVICES_PER_NODE, Selector, Service, ServiceError, Status};
+use bruit::testkit::{Cluster, simulate};
+use bruit::{Builder, Node, StartError};
+
+fn instance(id: &str, port: u16) -> Service {
+    Service::new("web", port).unwrap().with_id(id).unwrap()
+}
+
+/// Returns the service and id of the instances of node 0, as node `i` lists them.
+fn listed(cluster: &mut Cluster, i: u32) -> Vec<String> {
+    let catalog = cluster.node(i).services().catalog().unwrap();
+    let own = catalog.iter().filter(|instance| instance.node() == "node-0");
+    let mut all: Vec<String> = own.map(|instance| format!("{} {}", instance.service(), instance.id())).collect();
+    all.sort();
+    all
+}
+
+/// Returns the port that release 0.2.0 reads from node 0's key `@web`.
+fn port_for_old_agents(cluster: &mut Cluster) -> Option<u16> {
+    let read = cluster.command(0, |full, _| Some(full.state()?.get(full.swim().me().id(), "@web")?.value.to_string()));
+    read.map(|value| value.strip_prefix("service/1 ").unwrap().split(' ').nth(1).unwrap().parse().unwrap())
+}
+
+#[test]
+fn changes_of_format_show_neither_a_gap_nor_a_duplicate() {
+    for seed in 0..4 {
+        let mut cluster = Cluster::new(3).seed(seed).links(lossy(10)).services();
+        cluster.set_initial_services(0, [web()]);
+        settle(&mut cluster, 0..3, &current([0]));
+        let assert_steady = |cluster: &mut Cluster| {
+            observe(cluster, secs(4), 2, |cluster| {
+                assert_eq!(listed(cluster, 1).iter().filter(|one| *one == "web web").count(), 1, "seed {seed}");
+            });
+        };
+        cluster.node(0).services().register(instance("web-2", 2)).unwrap();
+        assert_steady(&mut cluster);
+        assert_eq!(listed(&mut cluster, 1), ["web web", "web web-2"], "seed {seed}");
+        assert_eq!(cluster.node(0).services().deregister("web-2"), Ok(true));
+        assert_steady(&mut cluster);
+        for service in [web().with_weight(5).unwrap(), web(), web().with_address("10.1.0.7").unwrap()] {
+            cluster.set_initial_services(0, [service]);
+            cluster.restart(0);
+            assert_steady(&mut cluster);
+        }
+        assert_eq!(listed(&mut cluster, 1), ["web web"], "seed {seed}");
+    }
+}
+
+#[test]
+fn an_id_can_move_to_another_service() {
+    let mut cluster = web_cluster(2, 1);
+    cluster.node(0).services().register(Service::new("api", 1).unwrap().with_id("web").unwrap()).unwrap();
+    cluster.wait_for(|cluster| listed(cluster, 1) == ["api web"]).expect("the instance moves");
+    assert_eq!(port_for_old_agents(&mut cluster), None);
+    assert_eq!(cluster.node(0).services().deregister("web"), Ok(true));
+    cluster.wait_for(|cluster| listed(cluster, 1).is_empty()).expect("the instance goes");
+}
+
+#[test]
+fn old_agents_see_a_passing_instance_at_the_address_of_the_node() {
+    let mut cluster = web_cluster(2, 1);
+    for (service, expected) in [
+        (instance("web-2", 2).with_weight(5).unwrap(), Some(8080)),
+        (web().with_status(Status::Draining), Some(2)),
+        (instance("web-2", 2).with_address("10.1.0.7").unwrap(), Some(8080)),
+        (web().with_address("web.example.org").unwrap(), None),
+    ] {
+        cluster.node(0).services().register(service.clone()).unwrap();
+        assert_eq!(port_for_old_agents(&mut cluster), expected, "{service:?}");
+    }
+}
+
+#[test]
+fn an_instance_without_room_changes_nothing() {
+    let large = |i: usize| {
+        let service = Service::new(&format!("s{i}"), 80).unwrap().with_tag("padding", "x".repeat(370)).unwrap();
+        service.with_meta("padding", "x".repeat(200)).unwrap()
+    };
+    let mut cluster = web_cluster(2, 1);
+    let refusal = (1..MAX_SERVICES_PER_NODE).find_map(|i| cluster.node(0).services().register(large(i)).err());
+    assert_eq!(refusal, Some(ServiceError::StateFull));
+    let before = listed(&mut cluster, 0);
+    let larger = web().with_meta("padding", "x".repeat(580)).unwrap();
+    assert_eq!(cluster.node(0).services().register(larger), Err(ServiceError::StateFull));
+    assert_eq!((listed(&mut cluster, 0), port_for_old_agents(&mut cluster)), (before, Some(8080)));
+
+    simulate(1, async |network| {
+        let builder = (0..MAX_SERVICES_PER_NODE).map(large).fold(Node::bind("0.0.0.0:7946"), Builder::service);
+        let started = network.host("a").run(builder.start()).await;
+        assert!(matches!(started, Err(StartError::Service(ServiceError::StateFull))));
+    });
+}
+
+#[test]
+fn selection_prefers_the_own_zone_and_falls_back() {
+    simulate(1, async |network| {
+        let canary = instance("canary", 2).with_tag("canary", "").unwrap().with_address("Canary.example.org").unwrap();
+        let stable = web().with_tag("version", "1").unwrap();
+        let a = start(&network, "a", |node| node.tag("zone", "east").service(stable.clone())).await;
+        let _b = start(&network, "b", |node| node.tag("zone", "west").service(stable.clone()).service(canary)).await;
+        let mut watch = a.services().watch_selected(Selector::new("web"));
+        while !watch.next().await.unwrap().is_ok_and(|all| all.instances().len() == 3) {}
+
+        let ids = |node: &Node, selector: Selector| -> Vec<String> {
+            let selected = node.services().select(selector).unwrap();
+            selected.instances().iter().map(|instance| format!("{}/{}", instance.node(), instance.id())).collect()
+        };
+        let near = || Selector::new("web").prefer_zone(true);
+        assert_eq!(ids(&a, Selector::new("web").tag("VERSION=1")), ["a/web", "b/web"]);
+        assert!(ids(&a, Selector::new("web").tag("version")).is_empty());
+        assert!(ids(&a, Selector::new("web").tag("version=1").tag("canary")).is_empty());
+        assert_eq!(ids(&a, near()), ["a/web"]);
+        assert_eq!(ids(&a, near().tag("canary")), ["b/canary"]);
+        a.services().register(stable.with_status(Status::Failing)).await.unwrap();
+        assert_eq!(ids(&a, near()), ["b/canary", "b/web"]);
+
+        let selected = a.services().select(near()).unwrap();
+        assert_eq!(selected.instances()[0].host(), Address::Name("canary.example.org".into()));
+        assert_eq!(a.services().resolve("web").unwrap().instances(), &selected.instances()[1..]);
+    });
+}
