@@ -319,7 +319,9 @@ fn every_route_reads_or_refuses_each_query_parameter() {
             for parameter in parameters.filter(|one| one["in"] == "query") {
                 // Only a handler that reads a parameter notices that it is repeated, or that `1` is not a valid value.
                 let name = parameter["name"].as_str().unwrap();
-                let (status, body) = send(&format!("{name}=1&{name}=1"));
+                // A list may be repeated, but takes no empty item.
+                let value = if parameter["schema"]["type"] == "array" { "" } else { "1" };
+                let (status, body) = send(&format!("{name}={value}&{name}={value}"));
                 assert!(status == 400 && !body.contains("unknown"), "{method} {path}?{name}: {body}");
             }
         }

@@ -83,7 +83,11 @@ fn the_snapshot_of_a_service_has_its_healthy_instances() {
     let watch = Watch::start(&machine, "service WEB", "cat");
     watch.until(|instances| *instances == json!([]));
     succeed(&machine, "service add web --port 8080 --tag v=2 --agent b");
-    watch.until(|instances| *instances == json!([{ "node": "b", "address": "127.0.0.1", "port": 8080, "tags": { "v": "2" } }]));
+    let expected = json!([{
+        "node": "b", "id": "web", "address": "127.0.0.1", "addresses": ["127.0.0.1"], "port": 8080, "weight": 1,
+        "tags": { "v": "2" }, "meta": {},
+    }]);
+    watch.until(|instances| *instances == expected);
     for line in ["add db --port 1 --agent b", "add web --port 1 --check-ttl 1h --agent a", "add web --port 1 --agent c"] {
         succeed(&machine, &format!("service {line}"));
     }

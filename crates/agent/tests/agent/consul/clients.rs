@@ -100,7 +100,7 @@ impl<'a> Clients<'a> {
         commands[0].1.arg(format!("--configFile={traefik_file}"));
         commands[1].1.args(["--config.file", &file("prometheus.yml", "yaml prometheus"), "--web.listen-address", &prometheus.0]);
         commands[2].1.args(["-config", &file("template.hcl", "hcl")]);
-        commands[3].1.args(["watch", "-type=service", "-service=web", "-passingonly", r#"grep -o '"Port":[0-9]*' | xargs"#]);
+        commands[3].1.args(["watch", "-type=service", "-service=web", "-passingonly=true", r#"grep -o '"Port":[0-9]*' | xargs"#]);
         commands[4].1.args(["-u", &file("follow.py", "python")]).env("PYTHONPATH", &programs.python_path);
         let processes = commands.iter_mut().map(|(name, command)| spawn(name, command)).collect();
         Clients { machine, traefik, prometheus, sampled: Mutex::default(), _processes: processes }

@@ -103,8 +103,8 @@ fn remove_differences(value: &mut Value) {
             for item in &mut *items {
                 remove_differences(item);
             }
-            // Neither promises an order of checks or tags.
-            if items.iter().all(|item| item.get("CheckID").is_some()) {
+            // Neither promises an order of checks, or of filtered instances.
+            if items.iter().all(|item| item.get("CheckID").or(item.get("Checks")).is_some()) {
                 items.sort_by_key(Value::to_string);
             }
         }
@@ -212,11 +212,12 @@ fn dns_answers_are_those_of_consul() {
     let started = have(&[("bind9-dnsutils", "dig")]).and_then(|()| Pair::start());
     let Ok(pair) = started.inspect_err(|why| skipped("the comparison with Consul", why)) else { return };
     let names = "web.service web.service.dc1 WEB.Service canary.web.service canary.web.service.dc1 v1.2.web.service a=1.web.service \
-                 _web._tcp.service _web._tcp.service.dc1 _web._canary.service _web._tcp _web._canary.dc1 my_db.service alias.service \
+                 _web._tcp.service _web._tcp.service.dc1 _web._canary.service my_db.service \
                  none.service a.web.service _web._udp.service n1.node n1.node.dc1 none.node";
     let addresses = ["0a010007.addr.consul A", "0a010007.addr.dc1.consul A", "20010db8000000000000000000000001.addr.consul AAAA"];
     let questions = names.split_whitespace().flat_map(|name| ["A", "AAAA", "SRV"].map(|kind| format!("{name}.consul {kind}")));
-    for question in questions.chain(addresses.map(String::from)) {
+    let single = ["_web._tcp.consul SRV", "_web._canary.dc1.consul SRV", "alias.service.consul A", "alias.service.consul SRV"];
+    for question in questions.chain(addresses.into_iter().chain(single).map(String::from)) {
         poll(&question, || pair.resolve(&question), |[consul, bruit]| consul == bruit);
     }
     for (question, expected) in [

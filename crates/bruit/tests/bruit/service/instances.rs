@@ -14,7 +14,7 @@ fn instance(id: &str, port: u16) -> Service {
 /// Returns the service and id of the instances of node 0, as node `i` lists them.
 fn listed(cluster: &mut Cluster, i: u32) -> Vec<String> {
     let catalog = cluster.node(i).services().catalog().unwrap();
-    let own = catalog.iter().filter(|instance| instance.node() == "node-0");
+    let own = catalog.iter().filter(|instance| instance.node()["node-".len()..].parse() == Ok(0));
     let mut all: Vec<String> = own.map(|instance| format!("{} {}", instance.service(), instance.id())).collect();
     all.sort();
     all
@@ -85,6 +85,7 @@ fn an_instance_without_room_changes_nothing() {
     let refusal = (1..MAX_SERVICES_PER_NODE).find_map(|i| cluster.node(0).services().register(large(i)).err());
     assert_eq!(refusal, Some(ServiceError::StateFull));
     let before = listed(&mut cluster, 0);
+    assert!(before.len() > 50, "{before:?}");
     let larger = web().with_meta("padding", "x".repeat(580)).unwrap();
     assert_eq!(cluster.node(0).services().register(larger), Err(ServiceError::StateFull));
     assert_eq!((listed(&mut cluster, 0), port_for_old_agents(&mut cluster)), (before, Some(8080)));

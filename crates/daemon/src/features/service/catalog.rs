@@ -27,6 +27,7 @@ impl<S: Sync> FromRequestParts<S> for Selection {
             match name.as_str() {
                 "healthy" => query.healthy = Some(switch()?),
                 "prefer_zone" => query.prefer_zone = switch()?,
+                "tag" if value.is_empty() => return Err(Problem::bad_request("`tag` is empty: give a word or key=value")),
                 "tag" => query.tag.push(value),
                 _ => {}
             }
