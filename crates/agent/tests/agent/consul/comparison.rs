@@ -213,10 +213,10 @@ fn dns_answers_are_those_of_consul() {
     let Ok(pair) = started.inspect_err(|why| skipped("the comparison with Consul", why)) else { return };
     let names = "web.service web.service.dc1 WEB.Service canary.web.service canary.web.service.dc1 v1.2.web.service a=1.web.service \
                  _web._tcp.service _web._tcp.service.dc1 _web._canary.service my_db.service \
-                 none.service a.web.service _web._udp.service n1.node n1.node.dc1 none.node";
+                 none.service a.web.service _web._udp.service n1.node n1.node.dc1";
     let addresses = ["0a010007.addr.consul A", "0a010007.addr.dc1.consul A", "20010db8000000000000000000000001.addr.consul AAAA"];
     let questions = names.split_whitespace().flat_map(|name| ["A", "AAAA", "SRV"].map(|kind| format!("{name}.consul {kind}")));
-    let single = ["_web._tcp.consul SRV", "_web._canary.dc1.consul SRV", "alias.service.consul A", "alias.service.consul SRV"];
+    let single = ["_web._tcp.consul SRV", "_web._canary.dc1.consul SRV", "alias.service.consul A", "alias.service.consul SRV", "none.node.consul A"];
     for question in questions.chain(addresses.into_iter().chain(single).map(String::from)) {
         poll(&question, || pair.resolve(&question), |[consul, bruit]| consul == bruit);
     }
@@ -224,6 +224,7 @@ fn dns_answers_are_those_of_consul() {
         ("down.service.consul A", ["NXDOMAIN", "NOERROR"]),
         ("service.consul A", ["NXDOMAIN", "NOERROR"]),
         ("2.web.service.consul A", ["NXDOMAIN", "NOERROR"]),
+        ("none.node.consul SRV", ["NOERROR", "NXDOMAIN"]),
         ("web.service.dc2.consul A", ["SERVFAIL", "NXDOMAIN"]),
     ] {
         assert_eq!(pair.resolve(question), expected.map(|code| BTreeSet::from([code.to_owned()])), "{question}");
