@@ -124,6 +124,7 @@ struct Config {
     aggregate: Section,
     kv: std::collections::BTreeMap<String, Setting>,
     dns: std::collections::BTreeMap<String, Setting>,
+    consul: std::collections::BTreeMap<String, Setting>,
     #[serde(skip_serializing_if = "Option::is_none")]
     tokens: Option<std::collections::BTreeMap<String, Setting>>,
     #[serde(flatten)]

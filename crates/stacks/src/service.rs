@@ -28,20 +28,15 @@ pub use selection::Selector;
 use crate::beside::{Host, KV_KEY, REVISION_KEY};
 use crate::{Full, FullEvent};
 use bruit_proto::{Context, Duration, Record};
-use bruit_state::Endpoint;
 use encoding::Format;
 use publication::Publication;
 use registration::Registrar;
-use std::collections::BTreeMap;
 use tracker::{Sources, Tracker};
 
-/// The most that a key of endpoint state takes beyond its name and value, and that the other protocols' keys take together.
-const KEY_OVERHEAD: usize = 12;
-const ANNOUNCEMENT_BYTES: usize = 1 << 10;
 /// The wire revision from which nodes read the extended format.
 const EXTENDED_REVISION: u8 = 4;
-/// The maximum number of instances on a node. With their copies for release 0.2.0, they take at most 128 of its 256 keys of endpoint
-/// state. Only instances of over 350 bytes can fill its 64 KiB first.
+/// The maximum number of instances on a node. They take at most 64 of its 256 keys of endpoint state, and 52 of its 64 KiB. Their
+/// copies for release 0.2.0 use what is left.
 pub const MAX_SERVICES_PER_NODE: usize = 64;
 /// The number of instances on live members at which further registrations are refused. Every node holds all of them, each in at
 /// most 1.4 kB of endpoint state and once more in its catalog.
@@ -86,28 +81,14 @@ impl Host<Full> for ServiceHost {
 /// Checks that a node whose values of endpoint state may have `value_limit` bytes can start with these services.
 ///
 /// # Errors
-/// Returns [`ServiceError`] if there are too many services, or if they are too large.
+/// Returns [`ServiceError`] if there are too many services, or if one is too large.
 pub fn check_initial(services: &[Service], value_limit: usize) -> Result<(), ServiceError> {
     if services.len() > MAX_SERVICES_PER_NODE {
         return Err(ServiceError::TooManyServices);
     }
-    let size = |service: &Service, format: Format| encoding::encode(service, format, 0).len();
-    let largest = services.iter().filter(|service| service.is_basic()).map(|service| size(service, Format::Basic)).max();
-    if let Some(size) = largest.filter(|size| *size > value_limit) {
-        return Err(ServiceError::TooLarge { size, limit: value_limit });
-    }
-    let mut keys = BTreeMap::new();
-    for service in services {
-        let is_alone = services.iter().filter(|other| other.name() == service.name()).count() == 1;
-        let formats: &[Format] = match (service.is_basic() && is_alone, registration::is_expressible(service)) {
-            (true, _) => &[Format::Basic],
-            (false, true) => &[Format::Extended, Format::Copy],
-            (false, false) => &[Format::Extended],
-        };
-        keys.extend(formats.iter().map(|format| (format.key(service), size(service, *format))));
-    }
-    let total: usize = keys.iter().map(|(key, size)| key.len() + size + KEY_OVERHEAD).sum();
-    if total + ANNOUNCEMENT_BYTES > Endpoint::MAX_BYTES { Err(ServiceError::StateFull) } else { Ok(()) }
+    let basic = services.iter().filter(|service| service.is_basic());
+    let largest = basic.map(|service| encoding::encode(service, Format::Basic, 0).len()).max();
+    largest.filter(|size| *size > value_limit).map_or(Ok(()), |size| Err(ServiceError::TooLarge { size, limit: value_limit }))
 }
 
 impl Full {
@@ -167,7 +148,7 @@ impl Full {
         };
         let Some(catalog) = tracker.catalog() else { return Vec::new() };
         let mut names: Vec<String> = catalog.members().filter(is_old).map(|record| record.name().to_owned()).collect();
-        if !names.is_empty() && !tracker.has_hidden_instances() {
+        if !names.is_empty() && !tracker.has_hidden_instances(state) {
             names.clear();
         }
         names.sort_unstable();

@@ -18,7 +18,7 @@ pub enum ServiceError {
     TooManyServices,
     /// The cluster already has [`MAX_INSTANCES`] instances.
     TooManyInstances,
-    /// The node's other instances and keys of endpoint state leave no room.
+    /// The node's other keys of endpoint state leave no room.
     StateFull,
     /// The instance exceeds the limit on values of endpoint state, which was configured below its default.
     TooLarge {
@@ -52,8 +52,7 @@ impl fmt::Display for ServiceError {
             }
             ServiceError::StateFull => write!(
                 f,
-                "no room for the service in this node's endpoint state, which holds {} keys and {} KiB; remove an instance or a \
-                 key first",
+                "no room for the service in this node's endpoint state, which holds {} keys and {} KiB; remove a key first",
                 Endpoint::MAX_VALUES,
                 Endpoint::MAX_BYTES >> 10
             ),

@@ -99,16 +99,34 @@ impl Registrar<'_, '_> {
                 return Err(ServiceError::KeyInUse(key));
             }
         }
-        let session = self.session;
-        let mut set = |value: &str| match format {
-            Format::Basic => self.state.set(self.cx, &key, value),
-            Format::Extended | Format::Copy => self.state.set_internal(self.cx, &key, value),
-        };
-        match set(&value).or_else(|_| set(&encoding::encode(&service.clone().with_reason(""), format, session))) {
-            Ok(_) => Ok(()),
-            Err(Refused::Full) => Err(ServiceError::StateFull),
-            Err(Refused::Value { size, limit }) => Err(ServiceError::TooLarge { size, limit }),
-            Err(_) => Err(ServiceError::Stopped),
+        let without_reason = encoding::encode(&service.clone().with_reason(""), format, self.session);
+        loop {
+            match self.set(&key, &value, format).or_else(|_| self.set(&key, &without_reason, format)) {
+                Ok(_) => return Ok(()),
+                Err(Refused::Full) if format != Format::Copy && self.remove_largest_copy() => {}
+                Err(Refused::Full) => return Err(ServiceError::StateFull),
+                Err(Refused::Value { size, limit }) => return Err(ServiceError::TooLarge { size, limit }),
+                Err(_) => return Err(ServiceError::Stopped),
+            }
         }
+    }
+
+    fn set(&mut self, key: &str, value: &str, format: Format) -> Result<u64, Refused> {
+        match format {
+            Format::Basic => self.state.set(self.cx, key, value),
+            Format::Extended | Format::Copy => self.state.set_internal(self.cx, key, value),
+        }
+    }
+
+    /// Makes room for an instance, so that whatever a node has registered also fits after its restart. Returns whether it could.
+    fn remove_largest_copy(&mut self) -> bool {
+        let values = self.state.endpoint(self.me).into_iter().flat_map(|endpoint| endpoint.values());
+        let copies = values.filter(|(key, value)| {
+            !key.is_shared()
+                && encoding::is_instance(&key.name, &value.value)
+                && encoding::decode(&key.name, &value.value).is_none()
+        });
+        let largest = copies.max_by_key(|(_, value)| value.value.len()).map(|(key, _)| key.name.clone());
+        largest.is_some_and(|key| self.state.remove(self.cx, &key).is_ok())
     }
 }

@@ -104,11 +104,17 @@ impl Tracker {
     }
 
     /// Returns whether a live member has an instance that release 0.2.0 does not list.
-    pub(super) fn has_hidden_instances(&self) -> bool {
-        self.instances.values().any(|instances| {
+    pub(super) fn has_hidden_instances(&self, state: &State) -> bool {
+        self.instances.iter().any(|(peer, instances)| {
+            let has_key = |name: &str| {
+                let key = encoding::name_key(name);
+                state.get(*peer, &key).is_some_and(|current| encoding::is_instance(&key, &current.value))
+            };
             let mut names = BTreeSet::new();
-            let mut live = instances.values().filter(|instance| instance.is_member_up());
-            live.any(|instance| !registration::is_expressible(instance.definition()) || !names.insert(instance.service()))
+            let mut live = instances.values().filter(|instance| instance.is_member_up()).map(Instance::definition);
+            live.any(|service| {
+                !registration::is_expressible(service) || !has_key(service.name()) || !names.insert(service.name())
+            })
         })
     }
 

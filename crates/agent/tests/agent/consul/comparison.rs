@@ -216,7 +216,13 @@ fn dns_answers_are_those_of_consul() {
                  none.service a.web.service _web._udp.service n1.node n1.node.dc1";
     let addresses = ["0a010007.addr.consul A", "0a010007.addr.dc1.consul A", "20010db8000000000000000000000001.addr.consul AAAA"];
     let questions = names.split_whitespace().flat_map(|name| ["A", "AAAA", "SRV"].map(|kind| format!("{name}.consul {kind}")));
-    let single = ["_web._tcp.consul SRV", "_web._canary.dc1.consul SRV", "alias.service.consul A", "alias.service.consul SRV", "none.node.consul A"];
+    let single = [
+        "_web._tcp.consul SRV",
+        "_web._canary.dc1.consul SRV",
+        "alias.service.consul A",
+        "alias.service.consul SRV",
+        "none.node.consul A",
+    ];
     for question in questions.chain(addresses.into_iter().chain(single).map(String::from)) {
         poll(&question, || pair.resolve(&question), |[consul, bruit]| consul == bruit);
     }

@@ -3,9 +3,9 @@
 use super::simulated::{current, lossy, observe, secs, settle, web_cluster};
 use super::web;
 use crate::network::start;
+use bruit::Node;
 use bruit::service::{Address, MAX_SERVICES_PER_NODE, Selector, Service, ServiceError, Status};
 use bruit::testkit::{Cluster, simulate};
-use bruit::{Builder, Node, StartError};
 
 fn instance(id: &str, port: u16) -> Service {
     Service::new("web", port).unwrap().with_id(id).unwrap()
@@ -76,25 +76,21 @@ fn old_agents_see_a_passing_instance_at_the_address_of_the_node() {
 }
 
 #[test]
-fn an_instance_without_room_changes_nothing() {
+fn the_largest_instances_fit_before_and_after_a_restart() {
     let large = |i: usize| {
-        let service = Service::new(&format!("s{i}"), 80).unwrap().with_tag("padding", "x".repeat(370)).unwrap();
-        service.with_meta("padding", "x".repeat(200)).unwrap()
+        let service = Service::new(&format!("s{i:02}"), 80).unwrap().with_tag("padding", "x".repeat(377)).unwrap();
+        service.with_meta("padding", "x".repeat(203)).unwrap().with_status(Status::Failing).with_reason(&"r".repeat(63))
     };
-    let mut cluster = web_cluster(2, 1);
-    let refusal = (1..MAX_SERVICES_PER_NODE).find_map(|i| cluster.node(0).services().register(large(i)).err());
-    assert_eq!(refusal, Some(ServiceError::StateFull));
-    let before = listed(&mut cluster, 0);
-    assert!(before.len() > 50, "{before:?}");
-    let larger = web().with_meta("padding", "x".repeat(580)).unwrap();
-    assert_eq!(cluster.node(0).services().register(larger), Err(ServiceError::StateFull));
-    assert_eq!((listed(&mut cluster, 0), port_for_old_agents(&mut cluster)), (before, Some(8080)));
-
-    simulate(1, async |network| {
-        let builder = (0..MAX_SERVICES_PER_NODE).map(large).fold(Node::bind("0.0.0.0:7946"), Builder::service);
-        let started = network.host("a").run(builder.start()).await;
-        assert!(matches!(started, Err(StartError::Service(ServiceError::StateFull))));
-    });
+    let mut cluster = Cluster::new(2).services();
+    settle(&mut cluster, 0..2, &current([]));
+    for i in 0..MAX_SERVICES_PER_NODE {
+        cluster.node(0).services().register(large(i)).unwrap();
+    }
+    assert_eq!(cluster.node(0).services().register(web()), Err(ServiceError::TooManyServices));
+    cluster.wait_for(|cluster| listed(cluster, 1).len() == MAX_SERVICES_PER_NODE).expect("all instances spread");
+    cluster.set_initial_services(0, (0..MAX_SERVICES_PER_NODE).map(large));
+    cluster.restart(0);
+    observe(&mut cluster, secs(15), 10, |cluster| assert_eq!(listed(cluster, 1).len(), MAX_SERVICES_PER_NODE));
 }
 
 #[test]
