@@ -355,7 +355,9 @@ fn exit_code(command: &Client, body: &Value) -> Result<u8, Failure> {
 
 fn error_response(reply: &Reply) -> Failure {
     let (status, ProblemDetails { code: cause, detail, .. }) = (reply.status, reply.problem());
+    let is_unknown_parameter = status == 400 && detail.starts_with("unknown query parameter");
     let code = match status {
+        _ if is_unknown_parameter => exit::CONFLICT,
         400 => exit::USAGE,
         401 | 403 => exit::DENIED,
         404 => exit::NOT_FOUND,
@@ -367,10 +369,10 @@ fn error_response(reply: &Reply) -> Failure {
         _ if cause == ProblemCode::BadConfig => BAD_CONFIG,
         _ => exit::FAILED,
     };
-    // The client only uses routes that an agent of the same version has.
+    // The client only uses routes and parameters that an agent of the same version has.
     let is_unknown_route = status == 405 || cause == ProblemCode::NoSuchRoute;
     let hint = match status {
-        _ if is_unknown_route => format!("; {AGENT_TOO_OLD}"),
+        _ if is_unknown_route || is_unknown_parameter => format!("; {AGENT_TOO_OLD}"),
         401 => "; give it with --token-file, BRUIT_TOKEN_FILE or BRUIT_TOKEN".into(),
         _ => String::new(),
     };

@@ -205,7 +205,7 @@ impl Registration {
         Some(first).filter(|first| *first != Check::default()).into_iter().chain(self.checks.clone()).collect()
     }
 
-    /// Sets the fields from `check_http` on, which agents of release 0.2.0 understand. They have no `id` or `initially_passing`.
+    /// Sets the fields from `check_http` on, which agents of release 0.2.0 understand. They cover only some fields of a check.
     #[must_use]
     pub fn with_first_check(self, check: Check) -> Registration {
         Registration {
@@ -316,6 +316,9 @@ pub struct Check {
     /// Whether a new check passes until its first result, or for one TTL.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub initially_passing: bool,
+    /// Removes the instance once this check has failed for so long. The default is the value of the instance.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub remove_after_ms: Option<u64>,
 }
 
 impl Check {

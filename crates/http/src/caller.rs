@@ -156,7 +156,9 @@ impl Caller {
             Caller::Network { loopback: true, tls, .. }
                 if !has_literal_host(request) || is_foreign_write(if *tls { &[HTTPS] } else { &[HTTP] }) =>
             {
-                foreign_page("the Host header must be an IP address or localhost, and cross-origin writes are not allowed")
+                foreign_page(
+                    "without tokens, the Host header must be an IP address or localhost, and cross-origin writes are not allowed",
+                )
             }
             // A rebound page has no token, so any host name will do. A local proxy may have terminated TLS.
             Caller::Token { .. } | Caller::Anonymous { .. } if is_foreign_write(&[HTTP, HTTPS]) => {

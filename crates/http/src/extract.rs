@@ -47,7 +47,13 @@ pub fn body_json<'a, T: Deserialize<'a>>(body: &'a Body) -> Result<T, Problem> {
 /// Returns the raw bytes of a request body.
 pub fn body_bytes(body: &Body) -> Result<&Bytes, Problem> {
     body.as_ref().map_err(|e| match e.status() {
-        StatusCode::PAYLOAD_TOO_LARGE => Problem::new(StatusCode::PAYLOAD_TOO_LARGE, ProblemCode::TooLarge, e.body_text()),
+        StatusCode::PAYLOAD_TOO_LARGE => {
+            let detail = format!(
+                "the request body is too large: the limit is {} KiB, unless the route takes values or payloads",
+                crate::MAX_BODY >> 10
+            );
+            Problem::new(StatusCode::PAYLOAD_TOO_LARGE, ProblemCode::TooLarge, detail)
+        }
         _ => Problem::bad_request(e.body_text()),
     })
 }

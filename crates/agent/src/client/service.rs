@@ -46,10 +46,10 @@ pub(super) fn request(command: &ServiceCommand) -> Result<Request, Failure> {
     })
 }
 
-/// Fails if the agent lacks a route, which would otherwise look as if the service did not exist, or a field or a parameter.
+/// Fails if the agent lacks a route, which would otherwise look as if the service did not exist, or a field.
 pub(super) fn require_support(reply: Reply) -> Result<Reply, Failure> {
     let detail = reply.value["detail"].as_str().filter(|_| reply.status == 400).unwrap_or_default();
-    let is_unknown = detail.starts_with("unknown query parameter") || detail.starts_with("invalid request body: unknown field");
+    let is_unknown = detail.starts_with("invalid request body: unknown field");
     if is_unknown || reply.status == 405 || reply.has_code(&ProblemCode::NoSuchRoute) {
         return Err(Failure::new(exit::CONFLICT, AGENT_TOO_OLD));
     }
@@ -66,14 +66,25 @@ fn registration(options: &AddOptions) -> Result<Registration, Failure> {
         id: options.id.clone(),
         address: options.address.clone(),
         weight: options.weight,
-        tags: options.tags.iter().cloned().collect(),
-        meta: options.meta.iter().cloned().collect(),
+        tags: last_values("--tag", &options.tags),
+        meta: last_values("--meta", &options.meta),
         remove_after_ms: millis(options.remove_after),
         ..Registration::default()
     };
     let mut checks = checks(options)?.into_iter();
     let first = checks.next().unwrap_or_default();
     Ok(Registration { checks: checks.collect(), ..registration.with_first_check(first) })
+}
+
+/// Returns the last value of each key, and warns of the others. Release 0.2.0 accepts a repeated key, so it is not an error.
+fn last_values(flag: &str, pairs: &[(String, String)]) -> BTreeMap<String, String> {
+    let mut values = BTreeMap::new();
+    for (key, value) in pairs {
+        if let Some(dropped) = values.insert(key.clone(), value.clone()).filter(|other| other != value) {
+            eprintln!("bruit: warning: {flag} gives {key:?} several values, but a key has only one, so {dropped:?} is dropped");
+        }
+    }
+    values
 }
 
 /// Returns the checks, each with the options that suit it. An option that suits none stays in the first, and the agent refuses it.

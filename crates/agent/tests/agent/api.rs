@@ -143,6 +143,8 @@ fn every_response_matches_openapi() {
         ("GET", "/v1/services/{name}", "/v1/services/job", ""),
         ("POST", "/v1/services/{name}/drain", "/v1/services/job/drain", ""),
         ("POST", "/v1/services/{name}/resume", "/v1/services/job/resume", ""),
+        ("POST", "/v1/instances/drain", "/v1/instances/drain", ""),
+        ("POST", "/v1/instances/resume", "/v1/instances/resume", ""),
         ("POST", "/v1/services/{name}/pass", "/v1/services/job/pass", ""),
         ("POST", "/v1/services/{name}/fail", "/v1/services/job/fail", ""),
         ("DELETE", "/v1/services/{name}", "/v1/services/job", ""),

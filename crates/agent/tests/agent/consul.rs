@@ -7,7 +7,7 @@ mod comparison;
 
 use crate::machine::{Agent, Machine};
 use crate::share;
-use crate::wait::TIMEOUT;
+use crate::wait::{TIMEOUT, poll};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind, Read, Write};
@@ -102,7 +102,6 @@ fn what_needs_consensus_or_is_missing_is_refused_with_501() {
         ("GET /v1/health/service/web?filter=Service.Port==80", "filter"),
         ("GET /v1/catalog/services?ns=other", "namespace"),
         ("GET /v1/health/connect/web", "not supported"),
-        ("POST /v1/kv/key", "not supported"),
         ("GET /ui/", "not supported"),
     ] {
         let response = api.send(request);
@@ -123,6 +122,28 @@ fn an_agent_without_its_cluster_answers_503_and_accepts_registrations() {
     api.ok(r#"PUT /v1/agent/service/register {"name":"web","id":"a/b:c","port":80,"check":{"ttl":"1h"}}"#);
     api.ok("PUT /v1/agent/check/pass/service%3Aa%2Fb%3Ac");
     assert_eq!(api.ok("GET /v1/agent/checks").json()["service:a/b:c"]["Status"], "passing");
+}
+
+#[test]
+fn an_agent_that_is_cut_off_says_for_how_long() {
+    let machine = Machine::new();
+    let api = Api::new();
+    let (_a, seed) = api.start(&machine, "a", &[]);
+    let others = ["b", "c"].map(|name| machine.start(name, &["--join", &seed]));
+    machine.wait_for_members(&["a"], 3);
+    let contact = || {
+        let headers = api.send("GET /v1/catalog/nodes").headers;
+        Some((headers.get("x-consul-knownleader")? == "true", headers["x-consul-lastcontact"].parse::<u64>().expect("a number")))
+    };
+    poll("contact", contact, |contact| *contact == Some((true, 0)));
+    for (agent, _) in &others {
+        agent.signal("-STOP");
+    }
+    poll("the loss of contact", contact, |contact| matches!(contact, Some((false, 100..))));
+    for (agent, _) in &others {
+        agent.signal("-CONT");
+    }
+    poll("contact again", contact, |contact| *contact == Some((true, 0)));
 }
 
 #[test]

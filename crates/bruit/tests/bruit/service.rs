@@ -97,6 +97,6 @@ fn invalid_services_are_refused() {
     for (key, value) in [("", "v"), ("a=b", "v"), ("k", "a\nb")] {
         assert_eq!(web().with_tag(key, value), Err(InvalidService::Tag(key.into())));
     }
-    assert_eq!(web().with_tag("k", "v".repeat(384)), Err(InvalidService::TagsTooLarge(385)));
+    assert_eq!(web().with_tag("k", "v".repeat(600)), Err(InvalidService::TagsTooLarge(601)));
     assert_eq!((0..17).try_fold(web(), |service, i| service.with_tag(i.to_string(), "")), Err(InvalidService::TooManyTags));
 }

@@ -33,10 +33,10 @@ pub(super) fn without_header_values(text: &str) -> String {
         let lower = line.to_ascii_lowercase();
         let code = lower.trim_start();
         let is_section = code.starts_with('[');
-        let field = lower.find("headers").filter(|_| !is_section && !code.starts_with('#'));
+        let field = lower.find("header").filter(|_| !is_section && !code.starts_with('#'));
         if is_section {
             is_in_section =
-                code.split(']').next().is_some_and(|name| name.trim_end_matches([' ', '"', '\'']).ends_with("headers"));
+                code.split(']').next().is_some_and(|name| name.trim_end_matches([' ', '"', '\'', 's']).ends_with("header"));
             is_in_brackets = false;
         }
         let name = if !is_section && (is_in_section || is_in_brackets) { Some(0) } else { field };
@@ -113,6 +113,7 @@ mod tests {
     fn values_of_headers_are_hidden_in_every_notation() {
         for text in [
             "headers = { A = \"secret\" }\nport = 1",
+            "header = { A = \"secret\" }\nport = 1",
             "checks = [{ http = \"u\", Headers.A = sécret }]\nport = 1",
             "headers = {\r\n  A = \"secret\",\r\n  B: secret\r\n}\r\nport = 1",
             "[services.web.headers]\nA = secret\n[services.db]\nport = 1",

@@ -14,8 +14,9 @@ pub const MAX_ID_LEN: usize = 255;
 pub const MAX_INSTANCE_BYTES: usize = 600;
 /// The maximum number of tags of a service, and of its metadata entries.
 pub const MAX_TAGS: usize = 16;
-/// The maximum total size of the keys and values of a service's tags. The largest instance then takes 512 bytes, which is the
-/// default limit for a value of endpoint state: 32 for the header, 64 for the reason, and 384 + 2 x 16 for the tags.
+/// The total size of the keys and values of a service's tags up to which release 0.2.0 lists it. Its largest instance then takes 512
+/// bytes, which is the default limit for a value of endpoint state: 32 for the header, 64 for the reason, and 384 + 2 x 16 for the
+/// tags. Later releases accept tags within [`MAX_INSTANCE_BYTES`].
 pub const MAX_TAG_BYTES: usize = 384;
 /// The length in bytes to which the reason for a status is truncated.
 pub const MAX_REASON_LEN: usize = 63;
@@ -63,7 +64,7 @@ pub enum InvalidService {
     Tag(String),
     /// There are more than [`MAX_TAGS`] tags.
     TooManyTags,
-    /// The tags take this many bytes, which is more than [`MAX_TAG_BYTES`].
+    /// The tags alone take this many bytes, which is more than [`MAX_INSTANCE_BYTES`].
     TagsTooLarge(usize),
     /// This id is empty, longer than [`MAX_ID_LEN`], or has a control character.
     Id(String),
@@ -95,7 +96,7 @@ impl fmt::Display for InvalidService {
             ),
             InvalidService::TooManyTags => write!(f, "too many service tags: the limit is {MAX_TAGS}"),
             InvalidService::TagsTooLarge(size) => {
-                write!(f, "service tags of {size} bytes are too large: the limit is {MAX_TAG_BYTES} for all keys and values")
+                write!(f, "service tags of {size} bytes are too large: the limit is {MAX_INSTANCE_BYTES} for the whole instance")
             }
             InvalidService::Id(id) => {
                 write!(f, "invalid instance id {id:?}: must have 1 to {MAX_ID_LEN} bytes and no control characters")
@@ -241,7 +242,12 @@ impl Service {
 
     /// Returns whether the instance has only the fields of the first format.
     pub(super) fn is_basic(&self) -> bool {
-        self.options.is_none() && self.id == self.name && is_label(&self.name)
+        self.options.is_none() && self.id == self.name && self.is_expressible()
+    }
+
+    /// Returns whether the first format can list the instance with its tags, and at the right address.
+    pub(super) fn is_expressible(&self) -> bool {
+        self.address().is_none() && is_label(&self.name) && self.tags.size() <= MAX_TAG_BYTES
     }
 
     fn check_size(self) -> Result<Service, InvalidService> {
@@ -255,8 +261,7 @@ impl Service {
     /// Adds or replaces a tag. One with an empty value is a plain word.
     ///
     /// # Errors
-    /// Returns [`InvalidService`] if the tag is malformed, or the instance would exceed [`MAX_TAGS`], [`MAX_TAG_BYTES`] or
-    /// [`MAX_INSTANCE_BYTES`].
+    /// Returns [`InvalidService`] if the tag is malformed, or the instance would exceed [`MAX_TAGS`] or [`MAX_INSTANCE_BYTES`].
     pub fn with_tag(self, key: impl AsRef<str>, value: impl AsRef<str>) -> Result<Service, InvalidService> {
         self.with_tags(&[(key.as_ref(), value.as_ref())])
     }
@@ -269,7 +274,7 @@ impl Service {
         if tags.iter().count() > MAX_TAGS {
             return Err(InvalidService::TooManyTags);
         }
-        if tags.size() > MAX_TAG_BYTES {
+        if tags.size() > MAX_INSTANCE_BYTES {
             return Err(InvalidService::TagsTooLarge(tags.size()));
         }
         Service { tags, ..self }.check_size()

@@ -111,7 +111,7 @@ pub(super) fn decode(key: &str, value: &str) -> Option<Published> {
     let status = header.next()?;
     let (status, _) = STATUSES.iter().find(|(_, name)| *name == status)?;
     let (service, format) = match name {
-        Some(name) => (Service::new(name, port).ok()?.with_tags(&pairs(fields)?).ok()?, Format::Basic),
+        Some(name) => (Service::new(name, port).ok()?.with_tags(&pairs(fields)?).ok().filter(Service::is_basic)?, Format::Basic),
         None => (decode_extended(port, fields).filter(|service| id_key(service.id()) == key)?, Format::Extended),
     };
     Some(Published { service: service.with_status(*status).with_reason(header.next().unwrap_or_default()), format, session })

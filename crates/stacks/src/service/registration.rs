@@ -1,6 +1,5 @@
 //! Writes this node's instances to its endpoint state, in the [formats](super::encoding) that they need.
 
-use super::definition::is_label;
 use super::encoding::{self, Format, Published};
 use super::{Service, ServiceError, Status};
 use bruit_proto::{Context, PeerId};
@@ -16,11 +15,6 @@ pub(super) fn find(state: &State, node: PeerId, id: &str) -> Option<Published> {
 pub(super) fn all(state: &State, node: PeerId) -> impl Iterator<Item = Published> {
     let values = state.endpoint(node).into_iter().flat_map(|endpoint| endpoint.values());
     values.filter(|(key, _)| !key.is_shared()).filter_map(|(key, value)| encoding::decode(&key.name, &value.value))
-}
-
-/// Returns whether the basic format can list this instance at the right address.
-pub(super) fn is_expressible(service: &Service) -> bool {
-    service.address().is_none() && is_label(service.name())
 }
 
 /// The endpoint state of the local process.
@@ -74,7 +68,7 @@ impl Registrar<'_, '_> {
     /// Shows release 0.2.0 one of a service's instances, preferably a passing one. All of them must be extended.
     fn update_copy(&mut self, name: &str) {
         let extended = self.instances_of(name).into_iter().filter(|published| published.format == Format::Extended);
-        let candidates = extended.map(|published| published.service).filter(is_expressible);
+        let candidates = extended.map(|published| published.service).filter(Service::is_expressible);
         let best = candidates.min_by_key(|service| (service.status() != Status::Passing, service.id() != name));
         let key = encoding::name_key(name);
         // Without room for the new copy, none is better than an outdated one.

@@ -112,9 +112,7 @@ impl Tracker {
             };
             let mut names = BTreeSet::new();
             let mut live = instances.values().filter(|instance| instance.is_member_up()).map(Instance::definition);
-            live.any(|service| {
-                !registration::is_expressible(service) || !has_key(service.name()) || !names.insert(service.name())
-            })
+            live.any(|service| !service.is_expressible() || !has_key(service.name()) || !names.insert(service.name()))
         })
     }
 

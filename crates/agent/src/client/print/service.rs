@@ -32,7 +32,8 @@ fn describe_change(command: &ServiceCommand, instance: &LocalService) -> String 
     let LocalService { name, id, status, reason, replaced, node_draining, .. } = instance;
     // Agents of release 0.2.0 send no id.
     let id = if id.is_empty() { name } else { id };
-    let is_unchecked = *status == InstanceStatus::Failing && reason.as_deref() == Some("not checked yet");
+    let is_unchecked =
+        *status == InstanceStatus::Failing && reason.as_ref().is_some_and(|why| why.starts_with("not checked yet"));
     let mut status = reason.as_ref().map_or_else(|| status.to_string(), |reason| format!("{status} ({reason})"));
     if *node_draining {
         status += ", until `bruit service resume --all`";

@@ -29,10 +29,13 @@ fn a_change_ends_only_the_waits_that_it_concerns() {
         assert_exit(&machine.run(line), 0);
     }
     let unaffected = ["/v1/health/service/db?", "/v1/kv/other?recurse", "/v1/kv/app?"].map(|path| wait_on(&api, path));
+    assert_exit(&machine.run("kv put other/a 1"), 0);
+    let pair = api.ok("GET /v1/kv/other/a");
+    assert_eq!(pair.json()[0]["ModifyIndex"], pair.index());
     for (change, paths) in [
         ("service add web --port 81", &["/v1/health/service/web?passing", "/v1/health/state/any?", "/v1/catalog/services?"][..]),
         ("service add new --port 1", &["/v1/catalog/service/new?"]),
-        ("kv put app/a 1", &["/v1/kv/app/a?raw", "/v1/kv/app/?recurse", "/v1/kv/empty/?recurse"]),
+        ("kv put app/a 2", &["/v1/kv/app/a?raw", "/v1/kv/app/?recurse", "/v1/kv/empty/?recurse"]),
         ("kv rm app/a", &["/v1/kv/app/a?", "/v1/kv/?keys"]),
     ] {
         let before: Vec<u64> = paths.iter().map(|path| api.send(&format!("GET {path}")).index()).collect();

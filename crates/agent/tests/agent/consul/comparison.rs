@@ -51,6 +51,7 @@ impl Pair {
             json!({ "Name": "web", "ID": "web-4", "Port": 84, "Address": "web.example.org", "Check": passing }),
             json!({ "Name": "my_db", "Port": 5432, "Address": "db.example.org", "Check": passing }),
             json!({ "Name": "alias", "Port": 1, "Address": "n1.node.consul", "Check": passing }),
+            json!({ "Name": "MyApp", "Port": 3, "Tags": [format!("rule={}", "x".repeat(500))], "Check": passing }),
             json!({ "Name": "down", "Port": 2, "Check": { "TTL": "1h" } }),
         ] {
             pair.assert_same(&format!("PUT /v1/agent/service/register {service}"));
@@ -147,7 +148,7 @@ fn http_responses_are_those_of_consul() {
                  health/service/down?passing=1 health/service/web?node-meta=role:web&consistent health/checks/web health/node/n1 \
                  health/node/none health/state/any health/state/critical health/state/warning agent/services agent/checks \
                  agent/service/web-2 agent/service/none health/service/web?passing=x health/service/web?index=x \
-                 health/service/web?wait=1 health/service/web?dc=other";
+                 health/service/web?wait=1 health/service/myapp health/service/web?dc=other";
     for change in [
         "check/warn/service:down",
         "check/update/service:down {\"Status\":\"critical\",\"Output\":\"no disk\"}",
@@ -185,6 +186,9 @@ fn http_responses_are_those_of_consul() {
         "GET kv/?keys",
         "GET kv/?keys&separator=/",
         "GET kv/app/?keys&separator=/&recurse",
+        "GET kv/?keys&seperator=/",
+        "GET agent/check/pass/service:down",
+        "POST kv/app/a",
         "GET kv/none?recurse",
         "GET kv/none?keys",
         "GET kv/",

@@ -2,7 +2,7 @@
 
 use super::server::Server;
 use super::{configure, run, start, statuses, wait_for};
-use crate::http::get;
+use crate::http::{get, post};
 use crate::machine::{Machine, assert_exit, start_one};
 use crate::wait::{poll, until};
 use serde_json::{Value, json};
@@ -76,14 +76,38 @@ fn an_instance_passes_only_while_all_its_checks_do() {
     let agent = start(&machine, &settings);
     run(&machine, "service pass web --check one", 0);
     run(&machine, "service pass web --check three", 7);
-    assert_eq!(statuses(&machine, "web"), "failing: not checked yet");
+    assert_eq!(statuses(&machine, "web"), "failing: not checked yet, in check two");
     run(&machine, "service pass web --check two", 0);
     wait_for(&machine, "web", "passing");
     drop(agent);
     let _agent = start(&machine, &settings);
     wait_for(&machine, "web", "passing");
     server.respond_with("HTTP/1.1 503 Busy\r\nContent-Length: 0\r\n\r\n");
-    wait_for(&machine, "web", "failing: HTTP 503");
+    wait_for(&machine, "web", "failing: HTTP 503, in check 1");
+}
+
+#[test]
+fn a_report_stays_with_its_check_and_its_listener() {
+    let machine = Machine::new();
+    let settings = |port: u16, ids: &[&str]| {
+        let checks: Vec<String> = ids.iter().map(|id| format!("{{ id = '{id}', ttl = '1h' }}")).collect();
+        format!("[services.web]\nport = {port}\nchecks = [{}]", checks.join(", "))
+    };
+    let agent = start(&machine, &settings(80, &["good", "bad"]));
+    run(&machine, "service pass web --check good", 0);
+    run(&machine, "service fail web --check bad --reason broken", 0);
+    configure(&machine, &settings(80, &["bad", "good"]));
+    run(&machine, "reload", 0);
+    assert_eq!(statuses(&machine, "web"), "failing: broken, in check bad");
+    drop(agent);
+    for (port, ids, expected) in [
+        (80, &["good", "bad"][..], "failing: not checked yet, in check bad"),
+        (80, &["good"], "passing"),
+        (81, &["good"], "failing: not checked yet"),
+    ] {
+        let _agent = start(&machine, &settings(port, ids));
+        wait_for(&machine, "web", expected);
+    }
 }
 
 #[test]
@@ -128,8 +152,11 @@ fn only_an_instance_that_keeps_failing_is_removed() {
     run(&machine, "service add web --id kept --port 1 --check-ttl 1h --remove-after 1h", 0);
     run(&machine, "service pass kept", 0);
     run(&machine, "service add web --id kept --port 1 --check-ttl 1h --remove-after 100ms", 0);
+    let checks = json!([{ "ttl_ms": 3_600_000, "initially_passing": true, "remove_after_ms": 100 }, { "ttl_ms": 3_600_000 }]);
+    assert_eq!(post(&machine, "PUT", "/v1/services/db", &json!({ "port": 3, "checks": checks }).to_string()).0, 200);
     assert_exit(&machine.run("service add web --id gone --port 2 --check-ttl 1h --remove-after 500ms"), 0);
     poll("the removal", || ids(&machine, ""), |ids| *ids == ["kept"]);
     run(&machine, "service fail kept", 0);
     wait_for(&machine, "web", "");
+    assert_eq!(statuses(&machine, "db"), "failing: not checked yet, in check 2");
 }

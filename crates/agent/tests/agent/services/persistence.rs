@@ -63,7 +63,9 @@ fn a_change_that_cannot_be_saved_is_not_applied() {
         assert!(run(&machine, line, 1).contains("nothing was changed"), "{line}");
     }
     assert_eq!(all(&machine, &["web", "job"]), " | passing");
+    assert_eq!(machine.health(&[])["checks"]["stored"], false);
     fs::remove_dir(machine.path("data/services.json.new")).expect("the directory is removed");
+    wait::poll("the agent has saved the file", || machine.health(&[]), |health| health["checks"]["stored"] == true);
     run(&machine, "service drain job", 0);
 }
 

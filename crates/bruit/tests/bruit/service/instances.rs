@@ -69,6 +69,8 @@ fn old_agents_see_a_passing_instance_at_the_address_of_the_node() {
         (web().with_status(Status::Draining), Some(2)),
         (instance("web-2", 2).with_address("10.1.0.7").unwrap(), Some(8080)),
         (web().with_address("web.example.org").unwrap(), None),
+        (web().with_tag("k", "v".repeat(383)).unwrap(), Some(8080)),
+        (web().with_tag("k", "v".repeat(593)).unwrap(), None),
     ] {
         cluster.node(0).services().register(service.clone()).unwrap();
         assert_eq!(port_for_old_agents(&mut cluster), expected, "{service:?}");

@@ -10,7 +10,7 @@ use crate::agent::Phase;
 use crate::api::await_start;
 use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use bruit::{Stopped, lifecycle};
+use bruit::Stopped;
 use bruit_http::{Problem, ProblemCode};
 use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -87,7 +87,7 @@ pub(super) async fn respond(consul: &Consul, parameters: &Parameters, mut source
         let answer = source.read().await?;
         let index = next_index(seen, answer.fingerprint);
         if index != seen || is_over {
-            return Ok(response(answer.body, index, consul.agent.node.lifecycle().phase == lifecycle::Phase::Member));
+            return Ok(response(answer.body, index, consul.contact.lost_for(&consul.agent.node)));
         }
         drop(answer);
         if permit.is_none() {
@@ -102,12 +102,12 @@ pub(super) async fn respond(consul: &Consul, parameters: &Parameters, mut source
     }
 }
 
-fn response(body: Body, index: u64, is_in_contact: bool) -> Response {
+fn response(body: Body, index: u64, cut_off_for: Option<Duration>) -> Response {
     let text = HeaderValue::from_static;
     let headers = [
         (HeaderName::from_static("x-consul-index"), index.into()),
-        (HeaderName::from_static("x-consul-knownleader"), text(if is_in_contact { "true" } else { "false" })),
-        (HeaderName::from_static("x-consul-lastcontact"), text("0")),
+        (HeaderName::from_static("x-consul-knownleader"), text(if cut_off_for.is_none() { "true" } else { "false" })),
+        (HeaderName::from_static("x-consul-lastcontact"), (cut_off_for.unwrap_or_default().as_millis() as u64).into()),
         (HeaderName::from_static("x-consul-effective-consistency"), text("stale")),
     ];
     // A browser must not render a stored value as a page.

@@ -46,8 +46,9 @@ struct Pair<'a> {
     indexes: Indexes,
 }
 
+/// As in Consul, a write of the same value is no change.
 fn fingerprint(entry: &Entry) -> Fingerprint {
-    Fingerprint::of(&(&entry.key, entry.version.to_string()))
+    Fingerprint::of(&entry.key).and_bytes(&entry.value)
 }
 
 impl Pair<'_> {
@@ -70,7 +71,8 @@ enum Form {
 
 pub(super) async fn get(State(consul): State<Arc<Consul>>, Key(key): Key, parameters: Parameters) -> Result<Response, Problem> {
     let form = if parameters.has("keys") {
-        Form::Names { separator: parameters.get("separator").unwrap_or_default().into() }
+        // Consul still accepts its original misspelling.
+        Form::Names { separator: parameters.get("separator").or(parameters.get("seperator")).unwrap_or_default().into() }
     } else if parameters.has("recurse") {
         Form::Pairs
     } else if key.is_empty() {
@@ -117,7 +119,8 @@ impl KeySource<'_> {
             return Ok(Answer { body: Body::NotFound, fingerprint: Fingerprint::default() });
         };
         if matches!(self.form, Form::Pair) {
-            return Answer::json(&[Pair::of(&entry)]);
+            // Some clients wait with the key's `ModifyIndex` instead of the header.
+            return Ok(Answer { fingerprint: fingerprint(&entry), ..Answer::json(&[Pair::of(&entry)])? });
         }
         let mut buffer = Buffer::default();
         buffer.push(&entry.value)?;

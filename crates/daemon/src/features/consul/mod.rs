@@ -7,6 +7,7 @@ mod agent;
 mod answer;
 mod blocking;
 mod catalog;
+mod contact;
 mod key_changes;
 mod keys;
 mod model;
@@ -28,6 +29,7 @@ use axum::Router;
 use axum::http::StatusCode;
 use blocking::Waiters;
 use bruit_http::{ConnectionLimit, Problem, ProblemCode, raise_descriptors};
+use contact::Contact;
 use key_changes::KeyChanges;
 use settings::ConsulSettings;
 use std::future::ready;
@@ -64,6 +66,7 @@ pub struct Consul {
     datacenter: String,
     views: Views,
     key_changes: KeyChanges,
+    contact: Contact,
     waiters: Arc<Waiters>,
 }
 
@@ -87,10 +90,13 @@ fn spawn(agent: &Arc<Agent>) {
         datacenter: datacenter(&agent.loaded().settings),
         views: Views::default(),
         key_changes: KeyChanges::default(),
+        contact: Contact::default(),
         waiters: Arc::clone(&listening.waiters),
     });
     listening.routes.send_replace(Some(router::router(Arc::clone(&consul))));
-    tokio::spawn(async move { consul.key_changes.follow(&consul.agent.node).await });
+    tokio::spawn(async move {
+        tokio::join!(consul.key_changes.follow(&consul.agent.node), consul.contact.follow(&consul.agent.node))
+    });
 }
 
 fn write_metrics(page: &mut Exposition, agent: &Agent) {

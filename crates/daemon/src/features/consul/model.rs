@@ -11,6 +11,8 @@ use std::net::IpAddr;
 
 /// The start of the metadata keys that hold an instance's tagged addresses, as `PORT ADDRESS`. Consul's own keys have no dots.
 pub(super) const TAGGED_ADDRESS: &str = "address.";
+/// The key of the metadata that holds a service's name as it was registered, if that has capitals.
+pub(super) const SPELLING: &str = "consul.name";
 pub(super) const PASSING: &str = "passing";
 pub(super) const CRITICAL: &str = "critical";
 
@@ -96,6 +98,11 @@ pub(super) struct ServiceEntry<'a> {
     indexes: Option<Indexes>,
 }
 
+/// Returns the name as it was registered. Some clients compare it with the one that they have asked for.
+pub(super) fn name(service: &Service) -> &str {
+    service.meta().get(SPELLING).filter(|name| name.eq_ignore_ascii_case(service.name())).unwrap_or(service.name())
+}
+
 pub(super) fn tags(service: &Service) -> Vec<String> {
     service.tags().iter().map(|(key, value)| format_tag(key, value)).collect()
 }
@@ -105,7 +112,7 @@ impl<'a> ServiceEntry<'a> {
     pub(super) fn local(service: &'a Service, node_address: IpAddr) -> ServiceEntry<'a> {
         let mut tagged_addresses = BTreeMap::new();
         let mut meta = BTreeMap::new();
-        for (key, value) in service.meta().iter() {
+        for (key, value) in service.meta().iter().filter(|(key, _)| *key != SPELLING) {
             let tagged =
                 value.split_once(' ').and_then(|(port, address)| Some(TaggedAddress { address, port: port.parse().ok()? }));
             match key.strip_prefix(TAGGED_ADDRESS).zip(tagged) {
@@ -115,7 +122,7 @@ impl<'a> ServiceEntry<'a> {
         }
         ServiceEntry {
             id: service.id(),
-            service: service.name(),
+            service: name(service),
             tags: tags(service),
             address: service.address().map_or_else(|| node_address.to_canonical().to_string(), ToString::to_string),
             tagged_addresses,
@@ -239,11 +246,11 @@ impl<'a> Check<'a> {
         Check {
             node,
             id: format!("service:{}", service.id()),
-            name: format!("Service '{}' check", service.name()),
+            name: format!("Service '{}' check", name(service)),
             status: if failure.is_some() { CRITICAL } else { PASSING },
             output: failure.unwrap_or_default(),
             service_id: service.id(),
-            service_name: service.name(),
+            service_name: name(service),
             service_tags: tags(service),
             ..Check::default()
         }

@@ -1,6 +1,6 @@
 //! Translates Consul's definition of a service into a registration. No check and no field with an effect is dropped silently.
 
-use super::model::{CRITICAL, PASSING, TAGGED_ADDRESS};
+use super::model::{CRITICAL, PASSING, SPELLING, TAGGED_ADDRESS};
 use super::unsupported;
 use bruit_api::service::{Check, Registration, Secret, parse_tags};
 use bruit_http::{Problem, abridge};
@@ -12,6 +12,8 @@ use std::time::Duration;
 
 /// Consul's default, which is longer than the agent's.
 const DEFAULT_TIMEOUT_MS: u64 = 10_000;
+/// Consul removes no instance sooner, and clients rely on that while they start.
+const MIN_REMOVAL_MS: u64 = 60_000;
 
 /// The fields of a JSON object that have a value. Clients spell their names in any case, with or without underscores.
 pub(super) struct Fields {
@@ -105,6 +107,9 @@ pub(super) fn translate(body: Value) -> Result<(String, Registration), Problem> 
         meta: fields.take("Meta")?.unwrap_or_default(),
         ..Registration::default()
     };
+    if name.contains(|c: char| c.is_ascii_uppercase()) {
+        registration.meta.insert(SPELLING.into(), name.clone());
+    }
     for (name, address) in fields.take::<BTreeMap<String, Value>>("TaggedAddresses")?.unwrap_or_default() {
         let mut address = Fields::new(address, "a tagged address")?;
         let port: u16 = address.take("Port")?.unwrap_or_default();
@@ -113,10 +118,7 @@ pub(super) fn translate(body: Value) -> Result<(String, Registration), Problem> 
     }
     let checks = fields.take("Check")?.into_iter().chain(fields.take::<Vec<Value>>("Checks")?.unwrap_or_default());
     for given in checks.filter(|check| !is_empty(check)) {
-        let mut given = Fields::new(given, "a check")?;
-        let remove_after = given.take_millis("DeregisterCriticalServiceAfter")?;
-        registration.remove_after_ms = registration.remove_after_ms.into_iter().chain(remove_after).min();
-        registration.checks.push(translate_check(given)?);
+        registration.checks.push(translate_check(Fields::new(given, "a check")?)?);
     }
     for (field, allowed) in [("Namespace", "default"), ("Partition", "default"), ("Kind", "typical")] {
         if fields.take::<String>(field)?.is_some_and(|value| value != allowed) {
@@ -128,12 +130,18 @@ pub(super) fn translate(body: Value) -> Result<(String, Registration), Problem> 
     Ok((name, registration))
 }
 
+/// Go takes an address without a host to mean this machine.
+fn with_host(address: String) -> String {
+    if address.starts_with(':') { format!("localhost{address}") } else { address }
+}
+
 fn translate_check(mut fields: Fields) -> Result<Check, Problem> {
     let headers: BTreeMap<String, Vec<String>> = fields.take("Header")?.unwrap_or_default();
     let mut check = Check {
         id: fields.take("CheckID")?.or(fields.take("ID")?),
         http: fields.take("HTTP")?,
-        tcp: fields.take("TCP")?,
+        tcp: fields.take("TCP")?.map(with_host),
+        remove_after_ms: fields.take_millis("DeregisterCriticalServiceAfter")?.map(|ms| ms.max(MIN_REMOVAL_MS)),
         ttl_ms: fields.take_millis("TTL")?,
         initially_passing: match fields.take::<String>("Status")?.as_deref() {
             Some(PASSING | "warning") => true,
@@ -188,6 +196,15 @@ mod tests {
         for given in [go, python] {
             assert_eq!(json!(translate(given).unwrap().1), expected);
         }
+    }
+
+    #[test]
+    fn removal_belongs_to_its_check_and_takes_at_least_a_minute() {
+        let checks = json!([{ "TTL": "30s", "DeregisterCriticalServiceAfter": "5s" }, { "TCP": ":80", "Interval": "1s" }]);
+        let (_, registration) = translate(json!({ "Name": "web", "Port": 80, "Checks": checks })).unwrap();
+        assert_eq!(registration.remove_after_ms, None);
+        assert_eq!(Vec::from_iter(registration.checks.iter().map(|check| check.remove_after_ms)), [Some(60_000), None]);
+        assert_eq!(registration.checks[1].tcp.as_deref(), Some("localhost:80"));
     }
 
     #[test]

@@ -66,7 +66,7 @@ fn requirement(method: &str, route: &str) -> Option<Requirement> {
 
 pub(super) fn router(consul: Arc<Consul>) -> Router {
     let access = Arc::clone(&consul.agent.http.access);
-    let router = bruit_http::router(routes(), consul).fallback(refuse).method_not_allowed_fallback(refuse);
+    let router = bruit_http::router(routes(), consul).fallback(refuse).method_not_allowed_fallback(refuse_method);
     access.protect(restricted(router), requirement).layer(map_request(with_bearer_token)).layer(map_response(with_plain_error))
 }
 
@@ -74,6 +74,11 @@ pub(super) fn router(consul: Arc<Consul>) -> Router {
 pub(super) fn loading() -> Router {
     let starting = async || Problem::new(StatusCode::SERVICE_UNAVAILABLE, ProblemCode::Starting, LOADING);
     Router::new().fallback(starting).layer(map_response(with_plain_error))
+}
+
+async fn refuse_method(method: Method, uri: Uri) -> Problem {
+    let detail = format!("{} does not take {method}: read with GET, and change with PUT", abridge(uri.path()));
+    Problem::new(StatusCode::METHOD_NOT_ALLOWED, ProblemCode::NoSuchRoute, detail)
 }
 
 async fn refuse(method: Method, uri: Uri) -> Problem {

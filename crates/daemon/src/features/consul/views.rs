@@ -32,7 +32,7 @@ pub(super) enum Part {
     Catalog,
     Health,
     Checks,
-    /// Its entry in [`View::Services`].
+    /// Its entries in [`View::Services`], one for each spelling of its name.
     Tags,
 }
 
@@ -197,14 +197,16 @@ impl<'a> Renderer<'a> {
             Part::Checks => Answer::json(&Vec::from_iter(
                 instances.flat_map(Check::of_instance).filter(|check| self.filter.admits_check(check)),
             )),
-            Part::Tags if instances.len() == 0 => Ok(Answer { body: Body::NotFound, fingerprint: Fingerprint::default() }),
             Part::Tags => {
                 // Some clients watch only the list of services, so its index covers everything but the status.
                 let add = |all: Fingerprint, one: &Instance| {
                     all.and(&(one.node(), ServiceEntry::local(one.definition(), one.address())))
                 };
                 let fingerprint = instances.clone().fold(Fingerprint::default(), add);
-                let tags: BTreeSet<String> = instances.flat_map(|one| model::tags(one.definition())).collect();
+                let mut tags: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
+                for service in instances.map(Instance::definition) {
+                    tags.entry(model::name(service)).or_default().extend(model::tags(service));
+                }
                 Ok(Answer { fingerprint, ..Answer::json(&tags)? })
             }
         }
@@ -215,11 +217,11 @@ impl<'a> Renderer<'a> {
         let mut fingerprint = Fingerprint::default();
         for name in self.catalog.names() {
             let tags = self.other(View::Service(name.into(), Part::Tags), self.filter.clone())?;
-            if !tags.bytes().is_empty() {
+            if let [b'{', entries @ .., b'}'] = tags.bytes()
+                && !entries.is_empty()
+            {
                 buffer.begin_item(b"{")?;
-                buffer.push_json(&name)?;
-                buffer.push(b":")?;
-                buffer.push(tags.bytes())?;
+                buffer.push(entries)?;
                 fingerprint = fingerprint.and_bytes(&tags.fingerprint.0.to_be_bytes());
             }
         }

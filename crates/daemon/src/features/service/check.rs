@@ -14,7 +14,7 @@ const DEFAULT_INTERVAL: Duration = Duration::from_secs(2);
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(2);
 const DEFAULT_THRESHOLD: u32 = 2;
 /// The range of an interval or a TTL. At the minimum, 64 instances with four checks each make 2,560 checks a second.
-pub(super) const PERIODS: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_secs(7 * 86_400);
+const PERIODS: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_secs(7 * 86_400);
 /// The range of a timeout. An agent is not ready until its first checks have ended.
 const TIMEOUTS: RangeInclusive<Duration> = Duration::from_millis(10)..=Duration::from_secs(60);
 const MAX_THRESHOLD: u32 = 100;
@@ -29,6 +29,8 @@ const MAX_CHECK_ID_BYTES: usize = 2 * MAX_ID_LEN;
 pub(super) struct Check {
     pub(super) id: Option<String>,
     pub(super) is_initially_passing: bool,
+    /// How long the check may fail before its instance is removed.
+    pub(super) remove_after: Option<Duration>,
     pub(super) kind: Kind,
 }
 
@@ -91,7 +93,8 @@ impl Check {
             (None, None, Some(ms)) => Kind::Ttl(duration("TTL", ms, PERIODS)?),
             _ => return Err("a check is either HTTP, TCP or TTL; list several checks in `checks`".into()),
         };
-        Ok(Check { id: given.id.clone(), is_initially_passing: given.initially_passing, kind })
+        let remove_after = given.remove_after_ms.map(|ms| duration("time until removal", ms, PERIODS)).transpose()?;
+        Ok(Check { id: given.id.clone(), is_initially_passing: given.initially_passing, remove_after, kind })
     }
 
     pub(super) fn probe(&self) -> Option<&Probe> {
@@ -137,7 +140,7 @@ fn refuse_unused_options(given: &api::Check) -> Result<(), String> {
     Ok(())
 }
 
-pub(super) fn duration(what: &str, ms: u64, range: RangeInclusive<Duration>) -> Result<Duration, String> {
+fn duration(what: &str, ms: u64, range: RangeInclusive<Duration>) -> Result<Duration, String> {
     let value = Duration::from_millis(ms);
     let [given, min, max] = [value, *range.start(), *range.end()].map(format_duration);
     if range.contains(&value) { Ok(value) } else { Err(format!("the {what} is {given}, but must be between {min} and {max}")) }

@@ -1,10 +1,9 @@
 //! A validated definition of an instance. The settings, the API and the data directory all go through [`Definition::new`].
 
-use super::check::{Check, PERIODS, duration};
+use super::check::Check;
 use bruit::service::{InvalidService, Service};
 use bruit_api::service::Registration;
 use bruit_http::abridge;
-use std::time::Duration;
 
 const MAX_CHECKS: usize = 4;
 
@@ -15,8 +14,6 @@ pub(crate) struct Definition {
     pub(super) registration: Registration,
     pub(super) service: Service,
     pub(super) checks: Vec<Check>,
-    /// How long the instance may fail before it is removed.
-    pub(super) remove_after: Option<Duration>,
 }
 
 impl Definition {
@@ -27,16 +24,31 @@ impl Definition {
         if given.len() > MAX_CHECKS {
             return Err(format!("the instance has {} checks, but the limit is {MAX_CHECKS}", given.len()));
         }
-        let checks: Vec<Check> = given.iter().map(Check::new).collect::<Result<_, _>>()?;
-        let remove_after = registration.remove_after_ms.map(|ms| duration("time until removal", ms, PERIODS)).transpose()?;
-        if remove_after.is_some() && checks.is_empty() {
+        if registration.remove_after_ms.is_some() && given.is_empty() {
             return Err("removal after a failure requires a check".into());
         }
-        Ok(Definition { registration, service, checks, remove_after })
+        let mut checks: Vec<Check> = Vec::new();
+        for mut check in given {
+            check.remove_after_ms = check.remove_after_ms.or(registration.remove_after_ms);
+            if let Some(id) = check.id.as_ref().filter(|_| checks.iter().any(|other| other.id == check.id)) {
+                return Err(format!("two checks have the id {:?}", abridge(id)));
+            }
+            checks.push(Check::new(&check)?);
+        }
+        Ok(Definition { registration, service, checks })
     }
 
     pub(super) fn id(&self) -> &str {
         self.service.id()
+    }
+
+    /// Returns what identifies each TTL check when the list changes: its id, or else its position among those without one.
+    pub(super) fn ttl_keys(&self) -> impl Iterator<Item = Option<String>> {
+        let key = |(index, check): (usize, &Check)| {
+            let position = self.checks[..index].iter().filter(|other| other.ttl().is_some() && other.id.is_none()).count();
+            check.ttl().map(|_| check.id.as_ref().map_or_else(|| position.to_string(), |id| format!("id:{id}")))
+        };
+        self.checks.iter().enumerate().map(key)
     }
 
     /// Returns whether both describe the same listener, so that the results of checks carry over.

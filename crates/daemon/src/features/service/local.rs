@@ -49,6 +49,11 @@ impl Local {
         Overview { is_node_draining: table.is_draining, instances: instances.collect() }
     }
 
+    /// Returns why the instances could not be written to the data directory.
+    pub(crate) fn write_error(&self) -> Option<String> {
+        self.0.write_error.borrow().clone()
+    }
+
     pub(crate) async fn add(&self, name: &str, registration: Registration) -> Result<LocalService, Problem> {
         let definition = Definition::new(name, registration).map_err(Problem::bad_request)?;
         let id = definition.id().to_owned();

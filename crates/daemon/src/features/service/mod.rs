@@ -32,7 +32,7 @@ use crate::launch::Launch;
 use crate::settings::{Fault, Location, Settings};
 use crate::type_map::TypeMap;
 use axum::routing::{delete, get, post, put};
-use bruit::service::MAX_SERVICES_PER_NODE;
+use bruit::service::{MAX_SERVICES_PER_NODE, MAX_TAG_BYTES};
 use bruit::{Builder, CallError, Full, Membership, Stopped};
 use bruit_api::health::HealthCheck;
 use bruit_http::Routes;
@@ -155,7 +155,7 @@ fn describe_unconfirmed(members: &[String]) -> String {
 fn describe_old(members: &[String]) -> String {
     format!(
         "some members are too old to list all instances: {}; they list one instance of a service for each node, and none with \
-         an address of its own or with `_` or `.` in its name; upgrade them",
+         an address of its own, over {MAX_TAG_BYTES} bytes of tags, or `_` or `.` in its name; upgrade them",
         name_some(members, MAX_NAMED_MEMBERS)
     )
 }

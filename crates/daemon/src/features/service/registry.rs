@@ -65,6 +65,8 @@ pub(crate) struct Registry {
     pub(super) signals: Arc<Signals>,
     table: Mutex<Table>,
     file: Option<DataFile<Saved>>,
+    /// Why the last write of the file has failed.
+    pub(super) write_error: watch::Sender<Option<String>>,
     /// Held from reading the table until its replacement is saved and installed. Checks never wait for it.
     changing: tokio::sync::Mutex<()>,
     networks: watch::Sender<Vec<IpNet>>,
@@ -83,6 +85,7 @@ impl Registry {
             signals: Arc::clone(&table.signals),
             table: Mutex::new(table),
             file: launch.settings.data_dir.as_deref().zip(saved).map(|(dir, saved)| DataFile::open(dir, FILE, saved)),
+            write_error: Default::default(),
             changing: Default::default(),
             networks,
             published: Default::default(),
@@ -265,7 +268,9 @@ impl Registry {
 
     async fn save(&self, saved: Saved) -> io::Result<()> {
         let Some(file) = &self.file else { return Ok(()) };
-        file.save(saved).await
+        let outcome = file.save(saved).await;
+        self.write_error.send_replace(outcome.as_ref().err().map(|error| format!("{FILE}: {error}")));
+        outcome
     }
 
     /// Gives the node the services that have changed. Returns those that it refused.

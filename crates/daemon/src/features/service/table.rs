@@ -13,6 +13,9 @@ use std::sync::Arc;
 use tokio::time::Instant;
 use tracing::warn;
 
+/// The [key](Definition::ttl_keys) of the only TTL check that release 0.2.0 has.
+const FIRST_TTL_KEY: &str = "0";
+
 /// Definitions by id.
 pub(crate) type Definitions = BTreeMap<String, Arc<Definition>>;
 
@@ -44,9 +47,13 @@ impl LocalInstance {
         self.checks().filter(|(check, _)| check.probe().is_some()).map(|(_, monitor)| monitor)
     }
 
-    /// Returns the reason of the first check that fails.
+    /// Returns the reason of the first check that fails, and which one that is if there are several.
     fn failure(&self) -> Option<String> {
-        self.monitors.iter().find_map(|monitor| monitor.state().verdict.clone().err())
+        self.checks().zip(1..).find_map(|((check, monitor), number)| {
+            let reason = monitor.state().verdict.clone().err()?;
+            let label = check.id.clone().unwrap_or_else(|| format!("{number}"));
+            Some(if self.monitors.len() == 1 { reason } else { format!("{reason}, in check {label}") })
+        })
     }
 
     pub(super) fn awaits_first_probe(&self) -> bool {
@@ -55,21 +62,28 @@ impl LocalInstance {
 
     /// Returns when the instance is to be removed, if it keeps failing. A registration starts the time again.
     pub(super) fn removal_time(&self) -> Option<Instant> {
-        let since = self.monitors.iter().filter_map(|monitor| monitor.failing_since()).min()?;
-        Some(since.max(self.registered) + self.definition.remove_after?)
+        let time =
+            |(check, monitor): (&Check, &Arc<Monitor>)| Some(monitor.failing_since()?.max(self.registered) + check.remove_after?);
+        self.checks().filter_map(time).min()
+    }
+
+    /// Returns when the TTL checks that pass expire, by their keys.
+    fn expiries_ms(&self) -> BTreeMap<String, u64> {
+        self.definition.ttl_keys().zip(&self.monitors).filter_map(|(key, monitor)| key.zip(monitor.state().expiry_ms)).collect()
     }
 
     fn saved(&self) -> SavedInstance {
         let service = &self.definition.service;
         let is_registered = self.source == Source::Api;
-        let is_passing = self.probes().next().is_some() && self.probes().all(|monitor| monitor.state().verdict.is_ok());
-        let mut expiries = self.checks().filter(|(check, _)| check.ttl().is_some()).map(|(_, monitor)| monitor.state().expiry_ms);
+        let passes = |monitor: &Arc<Monitor>| monitor.state().verdict.is_ok();
+        let is_passing = self.monitors.iter().any(passes) && self.probes().all(passes);
+        let mut expiries_ms = self.expiries_ms();
         SavedInstance {
             name: (is_registered && service.name() != service.id()).then(|| service.name().into()),
             registration: is_registered.then(|| self.definition.registration.clone()),
             draining: self.is_draining,
-            ttl_expiry_ms: expiries.next().flatten(),
-            more_ttl_expiries_ms: expiries.collect(),
+            ttl_expiry_ms: expiries_ms.remove(FIRST_TTL_KEY),
+            more_ttl_expiries_ms: expiries_ms,
             passing_port: is_passing.then(|| service.port()),
             passing_address: service.address().filter(|_| is_passing).map(ToString::to_string),
         }
@@ -82,19 +96,12 @@ struct Inheritance {
     is_draining: bool,
     /// Whether a probe passes until its first result.
     was_passing: bool,
-    /// The expiries of the TTL checks, in order.
-    expiries_ms: Vec<Option<u64>>,
-    /// The running checks, of which the unchanged ones continue.
-    running: Vec<(Kind, Arc<Monitor>)>,
+    /// The expiries of the TTL checks, by their keys.
+    expiries_ms: BTreeMap<String, u64>,
+    /// The running checks, each with its key if it is a TTL check. The unchanged ones continue.
+    running: Vec<(Option<String>, Kind, Arc<Monitor>)>,
     /// Whether the instance is being restored, so that the initial status of its checks no longer applies.
     is_restart: bool,
-}
-
-impl Inheritance {
-    fn of(saved: SavedInstance, was_passing: bool) -> Inheritance {
-        let expiries_ms = [saved.ttl_expiry_ms].into_iter().chain(saved.more_ttl_expiries_ms).collect();
-        Inheritance { is_draining: saved.draining, was_passing, expiries_ms, ..Inheritance::default() }
-    }
 }
 
 /// The agent's instances. A change is made to a clone, which replaces the table once it is saved.
@@ -139,16 +146,29 @@ impl Table {
         let service = &definition.service;
         let was_passing =
             saved.passing_port == Some(service.port()) && saved.passing_address == service.address().map(ToString::to_string);
-        self.start(definition, source, Inheritance { is_restart: true, ..Inheritance::of(saved, was_passing) });
+        let mut expiries_ms = saved.more_ttl_expiries_ms;
+        expiries_ms.extend(saved.ttl_expiry_ms.map(|expiry| (FIRST_TTL_KEY.into(), expiry)));
+        // The reports were about another listener.
+        if saved.passing_port.is_some() && !was_passing {
+            expiries_ms.clear();
+        }
+        let inheritance =
+            Inheritance { is_draining: saved.draining, was_passing, expiries_ms, running: Vec::new(), is_restart: true };
+        self.start(definition, source, inheritance);
     }
 
     /// Adds or replaces an instance. A replacement keeps the drain and, at the same address and port, passes until a check fails.
     pub(super) fn insert(&mut self, definition: Arc<Definition>, source: Source) {
         let inheritance = match self.instances.get(definition.id()) {
             Some(old) if old.definition.has_endpoint_of(&definition) => {
-                let running = old.checks().filter(|_| old.source == source);
-                let running = running.map(|(check, monitor)| (check.kind.clone(), Arc::clone(monitor))).collect();
-                Inheritance { running, ..Inheritance::of(old.saved(), old.failure().is_none()) }
+                let running = old.definition.ttl_keys().zip(old.checks()).filter(|_| old.source == source);
+                Inheritance {
+                    is_draining: old.is_draining,
+                    was_passing: old.failure().is_none(),
+                    expiries_ms: old.expiries_ms(),
+                    running: running.map(|(key, (check, monitor))| (key, check.kind.clone(), Arc::clone(monitor))).collect(),
+                    is_restart: false,
+                }
             }
             old => Inheritance { is_draining: old.is_some_and(|old| old.is_draining), ..Inheritance::default() },
         };
@@ -158,14 +178,14 @@ impl Table {
     fn start(&mut self, definition: Arc<Definition>, source: Source, inheritance: Inheritance) {
         let Inheritance { is_draining, was_passing, expiries_ms, mut running, is_restart } = inheritance;
         let reach = if source == Source::Api { self.api_reach.clone() } else { Reach::Anywhere };
-        let mut expiries_ms = expiries_ms.into_iter();
         let mut monitors = Vec::new();
-        for check in &definition.checks {
-            let expiry_ms = check.ttl().and_then(|_| expiries_ms.next().flatten());
-            if let Some(at) = running.iter().position(|(kind, _)| *kind == check.kind) {
-                monitors.push(running.remove(at).1);
+        for (key, check) in definition.ttl_keys().zip(&definition.checks) {
+            if let Some(at) = running.iter().position(|(other, kind, _)| (other, kind) == (&key, &check.kind)) {
+                let (_, _, monitor) = running.remove(at);
+                monitors.push(monitor);
                 continue;
             }
+            let expiry_ms = key.and_then(|key| expiries_ms.get(&key).copied());
             let starts_passing = check.is_initially_passing && !is_restart;
             let mut state = CheckState::default();
             match (&check.kind, expiry_ms) {

@@ -2,6 +2,7 @@
 
 use super::Feature;
 use super::encryption::AgentKeys;
+use super::service::Local;
 use crate::LOG;
 use crate::agent::Agent;
 use crate::health::Health;
@@ -37,6 +38,7 @@ fn spawn(agent: &Arc<Agent>) {
 
 async fn check(health: &mut Health, agent: &Agent) -> Result<(), Stopped> {
     let failure = agent.node.handle().storage().failing.or_else(|| agent.state::<AgentKeys>().write_error());
+    let failure = failure.or_else(|| Local::of(agent).write_error());
     health.report(HealthCheck::Stored, failure.as_ref().map(|why| format!("the data directory cannot be written: {why}")));
     health.disk = failure;
     Ok(())
