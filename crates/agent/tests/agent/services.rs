@@ -120,7 +120,10 @@ fn a_node_has_at_most_64_services_from_both_sources() {
     assert_eq!((run(&machine, "tags", 0), statuses(&machine, "s63")), Default::default());
     drop(agent);
     let file = machine.path("bruit.toml");
-    assert!(run(&machine, &format!("agent -c {file} --data-dir {}", machine.path("data")), 78).contains("the limit is 64"));
+    assert!(
+        run(&machine, &format!("agent -c {file} --data-dir {}", machine.path("data")), 78)
+            .contains("64; remove some from the settings")
+    );
     configure(&machine, &configured(65));
     assert!(run(&machine, &format!("config validate -c {file}"), 78).contains("at most 64"));
 }

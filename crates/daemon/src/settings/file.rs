@@ -199,6 +199,11 @@ impl Parser<'_> {
         let mut texts = Vec::new();
         for (field, value) in fields {
             let field = field.get_ref();
+            // The setting reports an unknown field, which has no type to expect.
+            if value.get_ref().is_table() && !tables.fields.iter().any(|known| same_name(known, field)) {
+                texts.push(format!("{field}="));
+                continue;
+            }
             let values = self.field(field, (tables.field_shape)(field), value);
             texts.extend(values.into_iter().map(|text| format!("{field}={text}")));
         }

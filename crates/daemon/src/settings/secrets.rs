@@ -1,5 +1,7 @@
 //! Hides secrets in error messages, which quote the input. A secret that was put in the wrong place would otherwise reach a log.
 
+use super::fault::nearest;
+
 /// The start of every generated token. It lets people and secret scanners recognise one.
 pub const TOKEN_PREFIX: &str = "bruit_";
 /// The number of characters of 32 bytes in base64, without padding. Tokens and Serf's keys have this form.
@@ -33,10 +35,9 @@ pub(super) fn without_header_values(text: &str) -> String {
         let lower = line.to_ascii_lowercase();
         let code = lower.trim_start();
         let is_section = code.starts_with('[');
-        let field = lower.find("header").filter(|_| !is_section && !code.starts_with('#'));
+        let field = find_headers(&lower).filter(|_| !is_section && !code.starts_with('#'));
         if is_section {
-            is_in_section =
-                code.split(']').next().is_some_and(|name| name.trim_end_matches([' ', '"', '\'', 's']).ends_with("header"));
+            is_in_section = code.split(']').next().and_then(|name| name.rsplit('.').next()).and_then(find_headers).is_some();
             is_in_brackets = false;
         }
         let name = if !is_section && (is_in_section || is_in_brackets) { Some(0) } else { field };
@@ -49,6 +50,13 @@ pub(super) fn without_header_values(text: &str) -> String {
         }
     }
     shown
+}
+
+/// Returns the offset of the word `headers`, even if it is misspelt: that is an error, which quotes the line.
+fn find_headers(line: &str) -> Option<usize> {
+    let mut words = line.split(|c: char| !c.is_ascii_alphabetic());
+    let word = words.find(|word| word.contains("header") || nearest(word, ["headers"].into_iter()).is_some())?;
+    Some(word.as_ptr().addr() - line.as_ptr().addr())
 }
 
 /// Returns the offset of the first PEM private key.
@@ -114,6 +122,8 @@ mod tests {
         for text in [
             "headers = { A = \"secret\" }\nport = 1",
             "header = { A = \"secret\" }\nport = 1",
+            "haeders = { A = \"secret\" }\nport = 1",
+            "hedaers.A = \"secret\"\nport = 1",
             "checks = [{ http = \"u\", Headers.A = sécret }]\nport = 1",
             "headers = {\r\n  A = \"secret\",\r\n  B: secret\r\n}\r\nport = 1",
             "[services.web.headers]\nA = secret\n[services.db]\nport = 1",

@@ -112,10 +112,13 @@ impl Instance {
         self.0.record.tags().get(ZONE_TAG)
     }
 
-    /// Returns whether the instance has a tag, which is written as a plain word or as `key=value`. ASCII case is ignored.
+    /// Returns whether the instance has a tag, which is written as a plain word or as `key=value`. Case is ignored.
     pub fn has_tag(&self, tag: &str) -> bool {
         let (key, value) = tag.split_once('=').unwrap_or((tag, ""));
-        self.tags().iter().any(|own| own.0.eq_ignore_ascii_case(key) && own.1.eq_ignore_ascii_case(value))
+        let is_same = |own: &str, other: &str| {
+            own.eq_ignore_ascii_case(other) || (!other.is_ascii() && own.to_lowercase() == other.to_lowercase())
+        };
+        self.tags().iter().any(|own| is_same(own.0, key) && is_same(own.1, value))
     }
 
     /// Returns the port.

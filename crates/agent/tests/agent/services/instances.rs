@@ -6,6 +6,7 @@ use crate::http::{get, post};
 use crate::machine::{Machine, assert_exit, start_one};
 use crate::wait::{poll, until};
 use serde_json::{Value, json};
+use std::net::TcpListener;
 
 /// Returns the ids that `bruit service ls web` lists on the agent `a` with these arguments.
 fn ids(machine: &Machine, arguments: &str) -> Vec<String> {
@@ -51,10 +52,11 @@ fn commands_select_by_tag_and_prefer_the_own_zone() {
     let (_a, seed) = machine.start("a", &["--tag", "zone=east"]);
     let _b = machine.start("b", &["--tag", "zone=west", "--join", &seed]);
     run(&machine, "service add web --id near --port 1 --tag v=1 --agent a", 0);
-    run(&machine, "service add web --id far --port 2 --tag v=1 --tag canary --agent b", 0);
+    run(&machine, "service add web --id far --port 2 --tag v=1 --tag canary --tag ÜX --agent b", 0);
     run(&machine, "wait --service web --tag canary --agent a --timeout 2m", 0);
     assert_eq!(ids(&machine, "--tag v=1"), ["near", "far"]);
     assert_eq!(ids(&machine, "--tag v=1 --tag canary --prefer-zone"), ["far"]);
+    assert_eq!(ids(&machine, "--tag üx"), ["far"]);
     assert_eq!(ids(&machine, "--prefer-zone"), ["near"]);
 
     let mut watch = machine.follow(&["watch", "service", "web", "--prefer-zone", "--agent", "a", "--", "cat"]);
@@ -133,6 +135,9 @@ fn headers_reach_only_the_checked_server() {
     until("the header from the file", || has_sent("Authorization: Bearer secret-3"));
 
     printed += &run(&machine, "service add db --port 1 --check-http http://localhost:1 --header secret-4", 2);
+    configure(&machine, &settings("'secret-8'").replace("headers", "haeders"));
+    printed += &run(&machine, "reload", 78);
+    assert!(printed.contains("unknown field"), "{printed}");
     for value in ["secret-5", "['secret-6']", "\"secret-7\\n\\u0000\""] {
         configure(&machine, &settings(value));
         printed += &run(&machine, "reload", 78);
@@ -159,4 +164,45 @@ fn only_an_instance_that_keeps_failing_is_removed() {
     run(&machine, "service fail kept", 0);
     wait_for(&machine, "web", "");
     assert_eq!(statuses(&machine, "db"), "failing: not checked yet, in check 2");
+    assert_eq!(run(&machine, "service pass db --check 2", 0), "db is passing\n");
+}
+
+#[test]
+fn a_first_check_that_is_still_running_has_not_failed() {
+    let (machine, _agent) = start_one(&[]);
+    let silent = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let check = json!({ "http": format!("http://{}", silent.local_addr().unwrap()), "timeout_ms": 60_000 });
+    let body = json!({ "id": "slow", "port": 1, "checks": [check], "remove_after_ms": 100 });
+    assert_eq!(post(&machine, "PUT", "/v1/services/web", &body.to_string()).0, 200);
+    run(&machine, "service add web --id witness --port 2 --check-ttl 1h --remove-after 500ms", 0);
+    poll("the removal of the witness", || ids(&machine, ""), |ids| *ids == ["slow"]);
+    drop(silent);
+    wait_for(&machine, "web", "");
+}
+
+#[test]
+fn a_reload_that_changes_ids_never_empties_a_service() {
+    let machine = Machine::new();
+    let file = machine.path("bruit.toml");
+    // The tags spread the changes over several datagrams.
+    let settings = |prefix: &str, count: usize| -> String {
+        let tag = "x".repeat(300);
+        let instance =
+            |(number, name)| format!("services.{prefix}{number} = {{ name = '{name}', port = 1, tags = ['{tag}'] }}\n");
+        ["api", "db", "web"].into_iter().cycle().take(count).enumerate().map(instance).collect()
+    };
+    let (_a, seed) = machine.start("a", &["--profile", "lan"]);
+    configure(&machine, &settings("first", 3));
+    let _b = machine.start("b", &["--profile", "lan", "--join", &seed, "-c", &file]);
+    run(&machine, "wait --service web --agent a --timeout 2m", 0);
+    for (prefix, count) in [("second", 3), ("third", 64), ("fourth", 64)] {
+        configure(&machine, &settings(prefix, count));
+        run(&machine, "reload --agent b", 0);
+        until("the peer lists the new ids", || {
+            let listed: Value = serde_json::from_str(&get(&machine, "/v1/instances").1).expect("JSON");
+            let instances = listed["instances"].as_array().expect("a list");
+            assert!(instances.iter().any(|instance| instance["service"] == "web"), "{listed}");
+            instances.len() == count && instances.iter().all(|instance| instance["id"].as_str().unwrap().starts_with(prefix))
+        });
+    }
 }

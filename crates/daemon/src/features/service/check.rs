@@ -78,6 +78,11 @@ pub(super) struct Thresholds {
 }
 
 impl Check {
+    /// Returns the name of the check at `index` in reasons and commands: its id, or else its number.
+    pub(super) fn label(&self, index: usize) -> String {
+        self.id.clone().unwrap_or_else(|| (index + 1).to_string())
+    }
+
     /// Validates a check. The error is a message for the user, and quotes no header.
     pub(super) fn new(given: &api::Check) -> Result<Check, String> {
         if given.id.as_ref().is_some_and(|id| !(1..=MAX_CHECK_ID_BYTES).contains(&id.len())) {

@@ -12,6 +12,7 @@ mod metrics;
 mod monitor;
 mod probe;
 mod prometheus;
+mod publication;
 mod registry;
 mod restore;
 mod saved;

@@ -45,7 +45,7 @@ pub(super) struct Monitor {
 struct Shared {
     /// The id of the instance.
     service: String,
-    /// When the check began to fail, or was started if it has never passed.
+    /// When the check began to fail, or was started if it is a TTL check that has never passed.
     failing_since: Mutex<Option<Instant>>,
     state: watch::Sender<CheckState>,
     signals: Arc<Signals>,
@@ -56,7 +56,7 @@ impl Monitor {
     pub(super) fn start(service: &str, kind: &Kind, reach: Reach, state: CheckState, signals: &Arc<Signals>) -> Monitor {
         let shared = Arc::new(Shared {
             service: service.into(),
-            failing_since: Mutex::new(state.verdict.is_err().then(Instant::now)),
+            failing_since: Mutex::new((state.verdict.is_err() && matches!(kind, Kind::Ttl(_))).then(Instant::now)),
             state: watch::Sender::new(state),
             signals: Arc::clone(signals),
         });
@@ -101,7 +101,7 @@ impl Shared {
                 Ok(()) => info!(target: LOG, service = self.service, "the check passes"),
                 Err(reason) => warn!(target: LOG, service = self.service, reason, "the check fails"),
             }
-            if state.verdict.is_ok() != before.verdict.is_ok() {
+            if (state.verdict.is_ok(), state.has_result) != (before.verdict.is_ok(), before.has_result) {
                 *self.failing_since.lock().unwrap_or_else(PoisonError::into_inner) = state.verdict.is_err().then(Instant::now);
             }
             if (&state.verdict, state.has_result) != (&before.verdict, before.has_result) {

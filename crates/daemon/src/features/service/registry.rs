@@ -3,6 +3,7 @@
 use super::LOG;
 use super::definition::Definition;
 use super::monitor::{Signals, now};
+use super::publication::{Instances, Publication};
 use super::restore::{FILE, Restored};
 use super::saved::Saved;
 use super::settings::ServiceSettings;
@@ -70,8 +71,7 @@ pub(crate) struct Registry {
     /// Held from reading the table until its replacement is saved and installed. Checks never wait for it.
     changing: tokio::sync::Mutex<()>,
     networks: watch::Sender<Vec<IpNet>>,
-    /// What the node has been given, by id.
-    published: tokio::sync::Mutex<BTreeMap<String, Service>>,
+    published: tokio::sync::Mutex<Publication>,
     /// Whether the first result of a check is yet to be published since the agent started.
     is_starting: AtomicBool,
 }
@@ -194,7 +194,7 @@ impl Registry {
         let instance = self.get(id)?;
         let selected = instance.checks().enumerate().filter(|(index, (check, _))| match &report.checks {
             Checks::All => true,
-            Checks::WithId(id) => check.id.as_ref() == Some(id),
+            Checks::WithId(id) => check.label(*index) == *id,
             Checks::At(position) => index == position,
         });
         let selected: Vec<_> = selected.filter_map(|(_, (check, monitor))| Some((check.ttl()?, monitor))).collect();
@@ -278,24 +278,11 @@ impl Registry {
         let mut published = self.published.lock().await;
         let (wanted, is_checked) = {
             let table = self.table();
-            let wanted: BTreeMap<_, _> = table.services().map(|service| (service.id().to_owned(), service)).collect();
+            let wanted: Instances = table.services().map(|service| (service.id().to_owned(), service)).collect();
             (wanted, !table.instances.values().any(LocalInstance::awaits_first_probe))
         };
         self.signals.rescheduled.notify_one();
-        for id in published.keys().filter(|id| !wanted.contains_key(*id)) {
-            // This fails only if the node has stopped.
-            _ = self.services.deregister(id).await;
-        }
-        published.retain(|id, _| wanted.contains_key(id));
-        let mut refused = BTreeMap::new();
-        for (id, service) in wanted {
-            if published.get(&id) != Some(&service) {
-                match self.services.register(service.clone()).await {
-                    Ok(()) => drop(published.insert(id, service)),
-                    Err(error) => drop(refused.insert(id, error)),
-                }
-            }
-        }
+        let refused = published.update(&self.services, &wanted).await;
         if is_checked && self.is_starting() {
             // This fails only if the node has stopped or has no services.
             _ = self.services.confirm().await;

@@ -8,7 +8,7 @@ use super::{LOG, ServiceSettings};
 use crate::data_file;
 use crate::launch::Permanent;
 use crate::settings::Settings;
-use anyhow::{Result, anyhow};
+use anyhow::{Result, anyhow, bail};
 use bruit::Membership;
 use bruit::service::{MAX_SERVICES_PER_NODE, Service};
 use futures_util::future::join_all;
@@ -85,6 +85,14 @@ pub(super) fn read(settings: &Settings) -> Result<Option<(Saved, Vec<Definition>
     let saved = data_file::read(&path).map_err(|cause| restore_error(&path, &cause))?;
     let configured = &settings.get::<ServiceSettings>().configured;
     let registered = registered(&saved, configured).map_err(|cause| restore_error(&path, &cause))?;
+    if registered.len() + configured.len() > MAX_SERVICES_PER_NODE {
+        bail!(Permanent(format!(
+            "the settings have {} instances and {} has {} more, but the limit is {MAX_SERVICES_PER_NODE}; remove some from the settings",
+            configured.len(),
+            path.display(),
+            registered.len()
+        )));
+    }
     Ok(Some((saved, registered)))
 }
 
@@ -98,10 +106,5 @@ fn registered(saved: &Saved, configured: &Definitions) -> io::Result<Vec<Definit
         let definition = Definition::new(name, registration).map_err(|why| invalid(format!("service {id:?}: {why}")))?;
         if configured.contains_key(definition.id()) { log_superseded(id) } else { all.push(definition) }
     }
-    match all.len() + configured.len() {
-        total if total > MAX_SERVICES_PER_NODE => {
-            Err(invalid(format!("with those of the settings there are {total}, but the limit is {MAX_SERVICES_PER_NODE}")))
-        }
-        _ => Ok(all),
-    }
+    Ok(all)
 }

@@ -49,9 +49,9 @@ impl LocalInstance {
 
     /// Returns the reason of the first check that fails, and which one that is if there are several.
     fn failure(&self) -> Option<String> {
-        self.checks().zip(1..).find_map(|((check, monitor), number)| {
+        self.checks().enumerate().find_map(|(index, (check, monitor))| {
             let reason = monitor.state().verdict.clone().err()?;
-            let label = check.id.clone().unwrap_or_else(|| format!("{number}"));
+            let label = check.label(index);
             Some(if self.monitors.len() == 1 { reason } else { format!("{reason}, in check {label}") })
         })
     }
