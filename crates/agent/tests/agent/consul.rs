@@ -163,3 +163,18 @@ fn oversized_bodies_and_listings_are_refused() {
         api.send(&format!(r#"PUT /v1/agent/service/register {{"Name":"web","Port":1,"Meta":{{"k":"{}"}}}}"#, &value[..600]));
     assert!(refused.status == 400 && refused.body.contains("limit is 600"), "{refused:?}");
 }
+
+#[test]
+fn registering_again_without_checks_keeps_them_unless_they_are_replaced() {
+    let machine = Machine::new();
+    let api = Api::new();
+    let _agent = api.start(&machine, "a", &[]);
+    let passing = || api.ok("GET /v1/health/service/web?passing").body;
+    api.ok(r#"PUT /v1/agent/service/register {"Name": "web", "Port": 80, "Check": {"TTL": "1h", "DeregisterCriticalServiceAfter": "720h"}}"#);
+    api.ok(r#"PUT /v1/agent/service/register {"Name": "web", "Port": 80, "Tags": ["new"]}"#);
+    assert_eq!(passing().trim(), "[]");
+    api.ok("PUT /v1/agent/check/pass/service:web");
+    assert!(passing().contains("\"new\""));
+    api.ok(r#"PUT /v1/agent/service/register?replace-existing-checks=true {"Name": "web", "Port": 80}"#);
+    assert_eq!(api.send("PUT /v1/agent/check/pass/service:web").status, 404);
+}

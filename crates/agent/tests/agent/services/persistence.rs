@@ -125,3 +125,20 @@ fn a_rolling_restart_never_empties_a_service() {
         wait_for_all();
     });
 }
+
+/// The server is healthy only while its agent answers with the cluster's services, as Spring's is by default.
+#[test]
+fn a_check_that_failed_before_the_agent_had_synced_is_repeated_before_it_is_ready() {
+    let machine = Machine::new();
+    let server = Server::start();
+    let seed = share::address();
+    server.respond_with("HTTP/1.1 503 Busy\r\nContent-Length: 0\r\n\r\n");
+    let check = format!("check_http = 'http://{}', interval = '1h', timeout = '1m'", server.at);
+    let _agent = start(&machine, &format!("join = ['{seed}']\nservices.web = {{ port = 80, {check} }}"));
+    wait::until("the first check", || server.requests().len() == 1);
+    server.respond_with(super::server::OK);
+    let _seed = machine.start_at("b", &seed, &[]);
+    run(&machine, "wait --agent a --timeout 2m", 0);
+    assert_eq!(statuses(&machine, "web"), "passing");
+    assert_eq!(server.requests().len(), 2);
+}

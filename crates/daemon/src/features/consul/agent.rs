@@ -79,9 +79,14 @@ pub(super) async fn checks(State(consul): Shared, _: Parameters) -> Json<Value> 
     Json(json!(checks.iter().map(|check| (&check.id, check)).collect::<BTreeMap<_, _>>()))
 }
 
-pub(super) async fn register(State(consul): Shared, _: Parameters, body: Body) -> Done {
-    let (name, registration) = registration::translate(body_json(&body)?)?;
-    Local::of(&consul.agent).add(&name, registration).await.map(drop)
+pub(super) async fn register(State(consul): Shared, parameters: Parameters, body: Body) -> Done {
+    let (name, mut registration) = registration::translate(body_json(&body)?)?;
+    let local = Local::of(&consul.agent);
+    // A client that only changes tags expects the checks to remain.
+    if registration.checks.is_empty() && !parameters.switch("replace-existing-checks")? {
+        registration.checks = local.checks_of(registration.id.as_deref().unwrap_or(&name));
+    }
+    local.add(&name, registration).await.map(drop)
 }
 
 pub(super) async fn deregister(State(consul): Shared, Path(id): Path<String>, _: Parameters) -> Done {

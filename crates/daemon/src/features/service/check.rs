@@ -15,6 +15,8 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(2);
 const DEFAULT_THRESHOLD: u32 = 2;
 /// The range of an interval or a TTL. At the minimum, 64 instances with four checks each make 2,560 checks a second.
 const PERIODS: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_secs(7 * 86_400);
+/// The range of the time until a failing instance is removed.
+const REMOVAL_TIMES: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_secs(365 * 86_400);
 /// The range of a timeout. An agent is not ready until its first checks have ended.
 const TIMEOUTS: RangeInclusive<Duration> = Duration::from_millis(10)..=Duration::from_secs(60);
 const MAX_THRESHOLD: u32 = 100;
@@ -98,7 +100,7 @@ impl Check {
             (None, None, Some(ms)) => Kind::Ttl(duration("TTL", ms, PERIODS)?),
             _ => return Err("a check is either HTTP, TCP or TTL; list several checks in `checks`".into()),
         };
-        let remove_after = given.remove_after_ms.map(|ms| duration("time until removal", ms, PERIODS)).transpose()?;
+        let remove_after = given.remove_after_ms.map(|ms| duration("time until removal", ms, REMOVAL_TIMES)).transpose()?;
         Ok(Check { id: given.id.clone(), is_initially_passing: given.initially_passing, remove_after, kind })
     }
 

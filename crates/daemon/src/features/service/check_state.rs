@@ -26,6 +26,8 @@ pub(super) struct CheckState {
     pub(super) verdict: Verdict,
     /// Whether a probe has had a result.
     pub(super) has_result: bool,
+    /// Whether its last result is a failure that the agent's own start may have caused.
+    pub(super) is_provisional: bool,
     has_passed: bool,
     /// The number of consecutive results that contradict the verdict.
     streak: u32,
@@ -44,7 +46,15 @@ impl Default for CheckState {
 impl CheckState {
     /// Returns a state whose verdict holds until the first result.
     pub(super) fn with_verdict(verdict: Verdict) -> CheckState {
-        CheckState { verdict, has_result: false, has_passed: false, streak: 0, deadline: None, expiry_ms: None }
+        CheckState {
+            verdict,
+            has_result: false,
+            is_provisional: false,
+            has_passed: false,
+            streak: 0,
+            deadline: None,
+            expiry_ms: None,
+        }
     }
 
     /// Restores a TTL check from its saved expiry. It passes for at most one TTL, even if the wall clock has been set back.
@@ -70,6 +80,11 @@ impl CheckState {
         if self.streak >= needed {
             (self.verdict, self.streak) = (result, 0);
         }
+    }
+
+    /// Returns whether a probe has had a result on which the agent's readiness can rest.
+    pub(super) fn is_settled(&self) -> bool {
+        self.has_result && !self.is_provisional
     }
 
     /// Renews a TTL check.

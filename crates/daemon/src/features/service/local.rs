@@ -7,7 +7,7 @@ use super::target::TargetError;
 use crate::agent::Agent;
 use axum::http::StatusCode;
 use bruit::service::{Service, ServiceError};
-use bruit_api::service::{LocalService, NodeDrain, Registration};
+use bruit_api::service::{Check, LocalService, NodeDrain, Registration};
 use bruit_http::{Problem, ProblemCode, abridge};
 use std::sync::Arc;
 
@@ -52,6 +52,11 @@ impl Local {
     /// Returns why the instances could not be written to the data directory.
     pub(crate) fn write_error(&self) -> Option<String> {
         self.0.write_error.borrow().clone()
+    }
+
+    /// Returns the checks with which the instance with this id is registered.
+    pub(crate) fn checks_of(&self, id: &str) -> Vec<Check> {
+        self.0.table().find(id).map(|instance| instance.definition.registration.all_checks()).unwrap_or_default()
     }
 
     pub(crate) async fn add(&self, name: &str, registration: Registration) -> Result<LocalService, Problem> {

@@ -137,7 +137,7 @@ async fn check(health: &mut Health, agent: &Agent) -> Result<(), Stopped> {
         return Ok(());
     }
     let problem = if registry.is_starting() {
-        Some("the first check of a service has not finished yet".into())
+        Some("the first check of a service has not finished yet, or has failed before this agent had synced".into())
     } else {
         registry.services.unconfirmed().await.ok().flatten().map(|members| describe_unconfirmed(&members))
     };

@@ -13,7 +13,7 @@ use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep_until, timeout_at};
 use tracing::{info, warn};
 
-/// What the checks of an agent report to it.
+/// What the checks of an agent and the agent tell each other.
 #[derive(Default)]
 pub(super) struct Signals {
     /// An instance must be published again.
@@ -22,6 +22,8 @@ pub(super) struct Signals {
     pub(super) unsaved: Notify,
     /// The time at which a failing instance is removed may have changed.
     pub(super) rescheduled: Notify,
+    /// Whether the agent has answered with the cluster's services since its start.
+    pub(super) has_synced: watch::Sender<bool>,
     pub(super) passed: AtomicU64,
     pub(super) failed: AtomicU64,
 }
@@ -104,7 +106,7 @@ impl Shared {
             if (state.verdict.is_ok(), state.has_result) != (before.verdict.is_ok(), before.has_result) {
                 *self.failing_since.lock().unwrap_or_else(PoisonError::into_inner) = state.verdict.is_err().then(Instant::now);
             }
-            if (&state.verdict, state.has_result) != (&before.verdict, before.has_result) {
+            if (&state.verdict, state.is_settled()) != (&before.verdict, before.is_settled()) {
                 self.signals.unpublished.notify_one();
             }
             if (state.expiry_ms, state.verdict.is_ok()) != (before.expiry_ms, before.verdict.is_ok()) {
@@ -114,16 +116,27 @@ impl Shared {
     }
 
     /// Runs one probe at a time. One that takes longer than the interval delays the next.
+    ///
+    /// A server's health may depend on its agent, as Spring's does. So a probe that fails before the agent has synced is repeated then.
     async fn run_probes(self: Arc<Self>, probe: Probe, reach: Reach) {
         let mut target = Target::new(&probe.host, probe.port, reach);
+        let mut has_synced = self.signals.has_synced.subscribe();
         loop {
             let next = Instant::now() + probe.interval;
+            let is_early = !*has_synced.borrow_and_update();
             let record = |result: Verdict| {
                 self.signals.count(result.is_ok());
-                self.update(|state| state.record(result, probe.thresholds));
+                self.update(|state| {
+                    state.is_provisional = is_early && result.is_err();
+                    state.record(result, probe.thresholds);
+                });
             };
             probe::run(&probe, &mut target, record).await;
-            sleep_until(next).await;
+            if self.state.borrow().is_provisional {
+                _ = timeout_at(next, has_synced.changed()).await;
+            } else {
+                sleep_until(next).await;
+            }
         }
     }
 

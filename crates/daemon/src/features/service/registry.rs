@@ -97,6 +97,7 @@ impl Registry {
         tokio::spawn(Arc::clone(&registry).keep_published());
         tokio::spawn(Arc::clone(&registry).keep_saved());
         tokio::spawn(Arc::clone(&registry).remove_failed());
+        tokio::spawn(Arc::clone(&registry).signal_sync());
         launch.state.insert(registry);
         Ok(())
     }
@@ -289,6 +290,12 @@ impl Registry {
             self.is_starting.store(false, Ordering::Relaxed);
         }
         refused
+    }
+
+    async fn signal_sync(self: Arc<Self>) {
+        let mut services = self.services.clone();
+        while services.catalog().is_err() && services.changed().await.is_ok() {}
+        self.signals.has_synced.send_replace(true);
     }
 
     async fn keep_published(self: Arc<Self>) {

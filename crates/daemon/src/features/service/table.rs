@@ -57,7 +57,7 @@ impl LocalInstance {
     }
 
     pub(super) fn awaits_first_probe(&self) -> bool {
-        self.probes().any(|monitor| !monitor.state().has_result)
+        self.probes().any(|monitor| !monitor.state().is_settled())
     }
 
     /// Returns when the instance is to be removed, if it keeps failing. A registration starts the time again.
