@@ -200,7 +200,7 @@ impl Parser<'_> {
         for (field, value) in fields {
             let field = field.get_ref();
             // The setting reports an unknown field, which has no type to expect.
-            if value.get_ref().is_table() && !tables.fields.iter().any(|known| same_name(known, field)) {
+            if !is_scalar(value.get_ref()) && !tables.fields.iter().any(|known| same_name(known, field)) {
                 texts.push(format!("{field}="));
                 continue;
             }

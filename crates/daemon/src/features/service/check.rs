@@ -15,8 +15,8 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(2);
 const DEFAULT_THRESHOLD: u32 = 2;
 /// The range of an interval or a TTL. At the minimum, 64 instances with four checks each make 2,560 checks a second.
 const PERIODS: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_secs(7 * 86_400);
-/// The range of the time until a failing instance is removed.
-const REMOVAL_TIMES: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_secs(365 * 86_400);
+/// The range of the time until a failing instance is removed, up to a year.
+const REMOVAL_TIMES: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_secs(31_557_600);
 /// The range of a timeout. An agent is not ready until its first checks have ended.
 const TIMEOUTS: RangeInclusive<Duration> = Duration::from_millis(10)..=Duration::from_secs(60);
 const MAX_THRESHOLD: u32 = 100;
