@@ -139,7 +139,6 @@ pub struct Registration {
     pub weight: Option<u16>,
     /// The tags of the instance. A plain word has an empty value. A list of words and `key=value` is accepted too.
     #[serde(default, deserialize_with = "tags", skip_serializing_if = "BTreeMap::is_empty")]
-    #[cfg_attr(test, schemars(with = "GivenTags"))]
     pub tags: BTreeMap<String, String>,
     /// The metadata of the instance, which clients can read but not select by.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -225,8 +224,8 @@ impl Registration {
     }
 }
 
+/// The schema names only the object, so that generated clients keep their type.
 #[derive(Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(untagged, expecting = "tags must be an object of strings, or a list of strings")]
 enum GivenTags {
     Object(BTreeMap<String, String>),

@@ -68,10 +68,9 @@ pub(crate) struct InstanceId {
 }
 
 #[derive(Args, Debug)]
-#[group(required = true, multiple = false)]
 pub(crate) struct DrainTarget {
     /// The id of the instance, which by default is the name of its service.
-    #[arg(value_parser = NonEmpty::new())]
+    #[arg(value_parser = NonEmpty::new(), required_unless_present = "all", conflicts_with = "all")]
     pub(crate) id: Option<String>,
     /// The whole node, including instances that are registered later. The drains of single instances are kept apart.
     #[arg(long)]
@@ -82,7 +81,7 @@ pub(crate) struct DrainTarget {
 pub(crate) struct ReportTarget {
     #[command(flatten)]
     pub(crate) instance: InstanceId,
-    /// The id of one TTL check. By default, the report applies to all that the instance has.
+    /// The id of one TTL check, or its number if it has none. By default, the report applies to all that the instance has.
     #[arg(long, value_name = "ID")]
     pub(crate) check: Option<String>,
 }

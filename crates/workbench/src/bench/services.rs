@@ -125,7 +125,8 @@ async fn failed_checks(cluster: &mut Cluster, sample: &mut Sample) -> Result<()>
 
 /// Measures the time until the queried agent stops listing an instance whose agent has crashed.
 ///
-/// The kernel rejects packets for a killed process. A stopped process stands for a crashed host, which sends nothing.
+/// The kernel rejects packets for a killed process. A stopped process sends nothing, but its kernel accepts connections, so
+/// bruit waits for the end of the pause tolerance.
 async fn crashes(cluster: &mut Cluster, sample: &mut Sample) -> Result<()> {
     for ((figure, signal), victim) in
         [("silent_host_ms", Signal::STOP), ("killed_process_ms", Signal::KILL)].into_iter().zip(PROVIDERS)

@@ -24,6 +24,8 @@ fn instances_and_the_drain_of_the_node_survive_a_crash() {
     assert_eq!(run(&machine, "service add web --port 80", 0), "replaced web: passing\n");
     run(&machine, "service add web --id a/b:2 --address [2001:db8::7] --port 82 --weight 5 --tag canary --meta owner=ops", 0);
     run(&machine, "service drain a/b:2", 0);
+    run(&machine, "service drain", 2);
+    run(&machine, "service drain web --all", 2);
     assert_eq!(run(&machine, "service drain --all", 0), "the node is draining, with 3 instances\n");
     assert_eq!(run(&machine, "service resume WEB", 0), "web is draining, until `bruit service resume --all`\n");
     drop(agent);
