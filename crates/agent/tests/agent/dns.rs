@@ -90,7 +90,8 @@ fn agent_fails_until_it_has_synced_and_marks_stale_answers() {
     assert_exit(&machine.bruit(&["service", "add", "web", "--port", "8080", "--agent", "b"]), 0);
     wait_for_records(port, "c.node.bruit web.service.bruit SRV", &["127.0.0.1", "1 1 8080 b.node.bruit."]);
     // One command stops both, so that `c` has no time to confirm the failure of `b`.
-    run(Command::new("kill").arg("-STOP").args([&b, &c].map(|agent| agent.child.id().to_string()))).expect("kill(1)");
+    b.signal("-STOP");
+    c.signal("-STOP");
     wait_for_output(port, "web.service.bruit", &["status: NOERROR", "ANSWER: 1", "EDE: 3"]);
 }
 

@@ -69,7 +69,7 @@ impl Process {
     }
 
     fn signal(&self, signal: &str) {
-        _ = Command::new("kill").args([signal, &self.child.id().to_string()]).status();
+        crate::machine::kill(signal, self.child.id());
     }
 
     #[track_caller]
@@ -112,6 +112,6 @@ fn send(machine: &Machine, agent: &str, event: &str) {
 
 /// Returns whether a process has exited. An orphan may remain a zombie in a container.
 fn has_exited(pid: &str) -> bool {
-    let state = Command::new("ps").args(["-o", "stat=", "-p", pid.trim()]).output().expect("ps(1)").stdout;
-    state.trim_ascii().first().is_none_or(|state| *state == b'Z')
+    let is_zombie = std::fs::read_to_string(format!("/proc/{}/stat", pid.trim())).is_ok_and(|stat| stat.contains(") Z "));
+    is_zombie || !crate::machine::kill("-0", pid.trim())
 }

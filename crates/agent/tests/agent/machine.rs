@@ -3,7 +3,9 @@
 pub(crate) use crate::debian::skipped;
 use crate::share;
 use crate::wait::{Deadline, poll};
+use rustix::process::{Pid, WaitId, WaitIdOptions, waitid};
 use serde_json::Value;
+use std::fmt::Display;
 use std::fs;
 use std::io::{BufRead, BufReader, Lines, Read, Write};
 use std::path::{Path, PathBuf};
@@ -162,9 +164,14 @@ impl Agent {
         Agent { child, log: None }
     }
 
+    /// Sends a signal, such as `-TERM`. After `-STOP` it waits until all threads have stopped, which they do only once one of
+    /// them is scheduled.
     pub(crate) fn signal(&self, signal: &str) {
-        let sent = Command::new("kill").args([signal, &self.child.id().to_string()]).status().expect("kill(1)");
-        assert!(sent.success());
+        assert!(kill(signal, self.child.id()));
+        if signal == "-STOP" {
+            let options = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
+            waitid(WaitId::Pid(Pid::from_child(&self.child)), options).expect("the process is a child");
+        }
     }
 
     /// Sends a signal, then [waits](Agent::wait).
@@ -241,6 +248,12 @@ impl Iterator for Follower {
     fn next(&mut self) -> Option<String> {
         Some(self.lines.next()?.expect("UTF-8 text"))
     }
+}
+
+/// Sends a signal to a process, or to a process group if `target` is negative, and returns whether it exists. This uses the
+/// shell's `kill`, because a minimal system has no program of that name.
+pub(crate) fn kill(signal: &str, target: impl Display) -> bool {
+    Command::new("sh").args(["-c", &format!("kill {signal} {target}")]).output().expect("sh runs").status.success()
 }
 
 /// Runs a command with `input` on standard input. The command need not read all of it.

@@ -88,7 +88,7 @@ impl Sandbox {
         command.stdout(file.try_clone().expect("a file")).stderr(file).process_group(0);
         let mut child = command.spawn().expect("bash");
         let succeeded = child.wait().expect("the process exits").success();
-        let _ = Command::new("kill").args(["-KILL", "--", &format!("-{}", child.id())]).stderr(Stdio::null()).status();
+        crate::machine::kill("-KILL", -i64::from(child.id()));
         (succeeded, std::fs::read_to_string(log).expect("UTF-8 text"))
     }
 }

@@ -194,7 +194,8 @@ fn expired_query_cannot_be_claimed() {
 fn paused_member_is_never_asked_and_does_not_start_the_query_later() {
     let (machine, [_a, paused, _c]) = start_three(&["--profile", "wan"]);
     let mut b = Handler::register(&machine, "b");
-    assert_next_query_is_new(&machine, &mut b);
+    // The first query goes to another member. An asker does not probe a member that has just replied, so it would ask `b`.
+    assert_next_query_is_new(&machine, &mut Handler::register(&machine, "c"));
     paused.signal("-STOP");
     assert_contains(
         &finish(ask(&machine, "deploy --node b --timeout 200ms"), 5).stdout,

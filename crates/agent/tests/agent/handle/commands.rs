@@ -60,5 +60,5 @@ fn process_that_a_finished_command_has_left_behind_outlives_a_killed_handler() {
     handler.signal("-KILL");
     wait::until("the running command has ended", || has_exited(&read(&machine.path("runs"))));
     let service = read(&machine.path("ends"));
-    assert!(std::process::Command::new("kill").arg(service.trim()).status().unwrap().success() && !service.is_empty());
+    assert!(crate::machine::kill("-TERM", service.trim()) && !service.is_empty());
 }

@@ -84,7 +84,7 @@ impl Drop for Slurm<'_> {
         // Cancel the jobs first, because the processes that run them would outlive the daemons.
         let _ = run(&mut self.client("scancel", "--full --user root"));
         for daemon in self.daemons.iter_mut().rev() {
-            let _ = run(Command::new("kill").arg(daemon.id().to_string()));
+            crate::machine::kill("-TERM", daemon.id());
             let _ = daemon.wait();
         }
     }
