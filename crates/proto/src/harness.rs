@@ -83,7 +83,8 @@ pub struct Harness<P: Protocol> {
     gone: Vec<PeerId>,
     link_rng: Rng,
     now: Time,
-    trace: u64,
+    /// `None` if the hash is not computed.
+    trace: Option<u64>,
     trace_lines: Option<Vec<String>>,
     notation: Option<Note<P::Message>>,
 }
@@ -120,7 +121,7 @@ impl<P: Protocol> Harness<P> {
             gone: Vec::new(),
             link_rng: Rng::named(seed, PeerId::NONE, "links"),
             now: Time::ZERO,
-            trace: 0,
+            trace: Some(0),
             trace_lines: None,
             notation: None,
         };
@@ -156,8 +157,19 @@ impl<P: Protocol> Harness<P> {
     }
 
     /// Returns an order-sensitive hash of all events so far.
+    ///
+    /// # Panics
+    /// After [`without_trace_hash`](Harness::without_trace_hash).
     pub fn trace(&self) -> u64 {
-        self.trace
+        self.trace.expect("the trace hash is switched off")
+    }
+
+    /// Stops computing the hash that [`trace`](Harness::trace) returns. It formats every message, which takes most of the time of
+    /// a test with large messages.
+    #[must_use]
+    pub fn without_trace_hash(mut self) -> Self {
+        self.trace = None;
+        self
     }
 
     /// Returns whether site `i` is running.
@@ -377,8 +389,11 @@ impl<P: Protocol> Harness<P> {
     }
 
     fn trace_event(&mut self, site: u32, line: &Line<'_, P>) {
+        if self.trace.is_none() && self.trace_lines.is_none() {
+            return;
+        }
         let exact = format!("{:?} {site} {}", self.now, line.exact());
-        self.trace = exact.bytes().fold(self.trace, |h, b| mix(h ^ u64::from(b)));
+        self.trace = self.trace.map(|hash| exact.bytes().fold(hash, |h, b| mix(h ^ u64::from(b))));
         let name = |id| self.index(id).map_or_else(|| format!("{id:?}"), |i| i.to_string());
         let text = self.notation.map_or(exact, |note| format!("{:?} {site} {}", self.now, line.readable(note, &name)));
         if let Some(lines) = &mut self.trace_lines {

@@ -19,6 +19,7 @@ fn texts(n: u32, config: &Config) -> Harness<Texts> {
     Harness::new(n, 1, Links::default(), |me| {
         AntiEntropy::new(config.clone().into(), Database::new(me, retention)).expect("the config is valid")
     })
+    .without_trace_hash()
 }
 
 fn text(i: u64, len: usize) -> Entry<Number, Text> {

@@ -14,7 +14,7 @@ fn day_of_continuous_events_on_slow_links_is_delivered() {
     // Repair sessions are kept rare: there is nothing to repair, and they would dominate the run time.
     let (quiet, hour) = (Duration::from_secs(2), Duration::from_secs(3_600));
     let config = Config { quiet, every: hour, every_max: hour, ..Config::default() };
-    let mut net = Harness::new(3, 1, SLOW, |me| Node::new(me, 1, me.0, config.clone()));
+    let mut net = Harness::new(3, 1, SLOW, |me| Node::new(me, 1, me.0, config.clone())).without_trace_hash();
     (1..=3).for_each(|i| net.turn(i, |node, _| node.beat.off = true));
     let (mut delivered, published) = ([0; 3], 24 * 60 * 60);
     for second in 0..published + 10 {
@@ -115,7 +115,7 @@ fn event_missed_by_adjacent_nodes_is_repaired_despite_matching_checks() {
     let links = Links { delay: (Duration::from_millis(20), Duration::from_millis(21)), ..Links::default() };
     for seed in 0..10 {
         let mut cluster = Cluster::new(28, seed, 0);
-        cluster.net = Harness::new(28, seed, links, |me| Node::new(me, seed, me.0, config.clone()));
+        cluster.net = Harness::new(28, seed, links, |me| Node::new(me, seed, me.0, config.clone())).without_trace_hash();
         // Publishing before the clock is synced starts a session, which puts every node into backoff.
         (1..=28).for_each(|i| cluster.publish(i, "first"));
         cluster.run(5);

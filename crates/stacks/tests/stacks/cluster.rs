@@ -132,7 +132,10 @@ impl<P: Stack> Cluster<P> {
     /// Starts `n` nodes that do not know each other.
     pub(crate) fn new(n: u32, seed: u64, links: Links, make: impl Fn(Process) -> P) -> Self {
         let mut stacks = (1..=n).map(|site| make(Process::at(site)));
-        Cluster { harness: Harness::with_ids((1..=n).map(id).collect(), seed, links, |_| stacks.next().unwrap()), n }
+        Cluster {
+            harness: Harness::with_ids((1..=n).map(id).collect(), seed, links, |_| stacks.next().unwrap()).without_trace_hash(),
+            n,
+        }
     }
 
     /// Starts `n` nodes, joins them through site 1, and runs for `span`.

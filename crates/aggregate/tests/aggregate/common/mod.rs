@@ -26,13 +26,13 @@ impl Cluster {
     pub(crate) fn new(n: u32, seed: u64, loss_ppm: u32) -> Cluster {
         let config = Arc::new(Config::default());
         let links = Links { loss_ppm, ..Links::default() };
-        Cluster { h: Harness::new(n, seed, links, |id| node(id.0, &config)) }
+        Cluster { h: Harness::new(n, seed, links, |id| node(id.0, &config)).without_trace_hash() }
     }
 
     /// Creates nodes that query in waves and are all neighbours of each other.
     pub(crate) fn of_neighbours(n: u32, seed: u64) -> Cluster {
         let config = Arc::new(Config::default());
-        Cluster { h: Harness::new(n, seed, Links::default(), |id| node(id.0, &config).among_neighbours()) }
+        Cluster { h: Harness::new(n, seed, Links::default(), |id| node(id.0, &config).among_neighbours()).without_trace_hash() }
     }
 
     /// Runs a query from site 1 with a two-second timeout.

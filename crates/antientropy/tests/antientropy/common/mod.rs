@@ -39,7 +39,7 @@ pub(crate) fn node(me: PeerId, config: &Config) -> Node {
 }
 
 pub(crate) fn cluster(n: u32, seed: u64, config: &Config) -> Harness<Node> {
-    Harness::new(n, seed, Links::default(), |me| node(me, config))
+    Harness::new(n, seed, Links::default(), |me| node(me, config)).without_trace_hash()
 }
 
 /// Writes items at a site.

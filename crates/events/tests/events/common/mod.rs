@@ -227,7 +227,7 @@ impl Cluster {
 
     pub fn with(n: u32, seed: u64, loss: u32, config: Config) -> Cluster {
         let links = Links { loss_ppm: loss * 10_000, ..Links::default() };
-        let net = Harness::new(n, seed, links, |me| Node::new(me, seed, me.0, config.clone()));
+        let net = Harness::new(n, seed, links, |me| Node::new(me, seed, me.0, config.clone())).without_trace_hash();
         Cluster { net, n, seed, config }
     }
 

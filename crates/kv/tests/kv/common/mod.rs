@@ -34,7 +34,8 @@ impl Cluster {
     pub(crate) fn starting(n: u32, seed: u64, loss_ppm: u32, config: Config) -> Cluster {
         let config = Arc::new(config);
         let links = Links { loss_ppm, ..Links::default() };
-        let h = Harness::new(n, seed, links, |id| Kv::new(id, Arc::clone(&config), Restored::default()).unwrap());
+        let h = Harness::new(n, seed, links, |id| Kv::new(id, Arc::clone(&config), Restored::default()).unwrap())
+            .without_trace_hash();
         Cluster { h, n, config }
     }
 

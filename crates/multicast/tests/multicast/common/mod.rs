@@ -30,7 +30,7 @@ pub(crate) fn computed() -> tree::Config {
 
 /// Creates `n` nodes on 1 ms links that lose `percent` percent of the packets.
 pub(crate) fn cluster(n: u32, seed: u64, percent: u32, config: &tree::Config) -> Harness<Node> {
-    Harness::new(n, seed, links(percent), |me| node(me, config))
+    Harness::new(n, seed, links(percent), |me| node(me, config)).without_trace_hash()
 }
 
 pub(crate) fn links(percent: u32) -> Links {

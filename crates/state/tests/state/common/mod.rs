@@ -42,7 +42,7 @@ impl Cluster {
     pub fn over(links: Links, n: u32, seed: u64, config: Config, seeds: &[u32], stored: impl Fn(u32) -> Option<u64>) -> Cluster {
         let config = Arc::new(config);
         let seeds: Vec<PeerId> = seeds.iter().map(|i| id(*i)).collect();
-        let net = Harness::new(n, seed, links, |me| node(me, &config, &seeds, stored(me.0 as u32)));
+        let net = Harness::new(n, seed, links, |me| node(me, &config, &seeds, stored(me.0 as u32))).without_trace_hash();
         Cluster { net, n, config, seeds }
     }
 

@@ -76,7 +76,7 @@ impl Members {
     pub fn with(n: u32, seed: u64, loss: u32, config: Config) -> Members {
         let links = Links { loss_ppm: loss * 10_000, ..Links::default() };
         let config = Arc::new(config);
-        let mut net = Harness::new(n, seed, links, |me| Node::new(me, seed, config.clone(), None));
+        let mut net = Harness::new(n, seed, links, |me| Node::new(me, seed, config.clone(), None)).without_trace_hash();
         (1..=n).for_each(|i| net.turn(i, Node::meet_all));
         Members { net, n, seed, config }
     }

@@ -44,7 +44,7 @@ impl Cluster {
             site += 1;
             Swim::new(config.clone(), record(&names, site, 1))
         };
-        let h = Harness::with_ids(ids, seed, links, make);
+        let h = Harness::with_ids(ids, seed, links, make).without_trace_hash();
         Cluster { h, names, config, generation: 1 }
     }
 
