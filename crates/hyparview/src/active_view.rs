@@ -2,6 +2,7 @@
 
 use crate::descriptor::PeerDescriptor;
 use crate::message::{Message, Priority};
+use crate::requests::Request;
 use crate::{Cx, Event, HyParView, MAX_LOST, Timer};
 use bruit_kit::Backoff;
 use bruit_proto::{Change, CloseReason, Context, Origin, PeerId, Time, mutant};
@@ -22,18 +23,6 @@ pub(crate) struct Neighbour {
     pub(crate) due: Time,
     /// Whether it has yet to confirm this node's new address.
     pub(crate) has_old_address: bool,
-}
-
-/// An outgoing join or neighbour request that has not been answered.
-#[derive(Debug)]
-pub(crate) struct PendingRequest {
-    /// The receiver. A contact id if the request is a join.
-    id: PeerId,
-    deadline: Time,
-    /// Whether a neighbour may be evicted to make room for the receiver.
-    may_evict: bool,
-    /// The neighbour chosen for eviction when swapping links. It will link with the neighbour that the receiver evicts.
-    to_evict: Option<PeerId>,
 }
 
 /// An incoming request that was accepted. The link is established when the requester's next message arrives.
@@ -70,7 +59,7 @@ impl HyParView {
 
     /// Returns whether a request to `peer` is pending.
     pub(crate) fn has_request_to(&self, peer: PeerId) -> bool {
-        self.requests.iter().any(|request| request.id == peer)
+        self.requests.to(peer).is_some()
     }
 
     /// Records a message from `peer`: resets its ping count, or establishes the link if its request was accepted.
@@ -132,16 +121,16 @@ impl HyParView {
         if cx.now < self.retry_at {
             return;
         }
-        while self.links.len() + self.requests.len() < self.config.active {
+        while self.links.len() + self.requests.awaited().len() < self.config.active {
             let Some(descriptor) = self.candidate(cx).or_else(|| if self.links.is_empty() { self.lost.pop() } else { None })
             else {
                 break;
             };
             self.request_link(cx, &descriptor, false);
         }
-        if self.links.is_empty() && self.requests.is_empty() {
+        if self.links.is_empty() && self.requests.awaited().is_empty() {
             self.send_join(cx);
-        } else if self.links.len() + self.requests.len() < self.config.active && self.shuffled.is_empty() {
+        } else if self.links.len() + self.requests.awaited().len() < self.config.active && self.shuffled.is_empty() {
             // A shuffle finds more candidates, unless the cluster is too small to have any.
             self.back_off(cx);
             self.send_shuffle(cx);
@@ -193,7 +182,7 @@ impl HyParView {
     ///
     /// The local node and `peer` each evict a neighbour and link with each other. The two evicted nodes then link too.
     fn begin_swap(&mut self, cx: Cx<'_, '_>, peer: PeerId) -> Option<Message> {
-        if self.is_linked(peer) || self.requests.iter().any(|request| request.may_evict) {
+        if self.is_linked(peer) || self.requests.awaited().iter().any(|request| request.may_evict) {
             return None;
         }
         let is_full = self.links.len() >= self.config.active;
@@ -209,13 +198,13 @@ impl HyParView {
 
     pub(crate) fn track_request(&mut self, cx: Cx<'_, '_>, id: PeerId, may_evict: bool, to_evict: Option<PeerId>) {
         self.counters.asked += 1;
-        self.requests.push(PendingRequest { id, deadline: cx.now + self.config.answer, may_evict, to_evict });
+        self.requests.push(Request { id, sent: cx.now, may_evict, to_evict });
         self.schedule_timeout(cx);
     }
 
     /// Sets the timer for the earliest pending request, acceptance or ping to time out.
     pub(crate) fn schedule_timeout(&self, cx: Cx<'_, '_>) {
-        let requests = self.requests.iter().map(|request| request.deadline);
+        let requests = self.requests.next_deadline(&self.config).into_iter();
         let pinged = self.links.iter().filter(|link| link.pings > 0).map(|link| link.due);
         if let Some(next) = requests.chain(self.accepted.iter().map(|accepted| accepted.deadline)).chain(pinged).min() {
             cx.set(Timer::Answer, next.since(cx.now));
@@ -229,11 +218,14 @@ impl HyParView {
     pub(crate) fn on_timeout(&mut self, cx: Cx<'_, '_>) {
         let now = cx.now;
         self.accepted.retain(|accepted| accepted.deadline > now);
-        while let Some(i) = self.requests.iter().position(|request| request.deadline <= now) {
-            let late = self.requests.remove(i).id;
+        while let Some(overdue) = self.requests.next_overdue(now, &self.config) {
+            if overdue.is_contact() {
+                self.back_off(cx);
+            }
+        }
+        while let Some(late) = self.requests.next_expired(now, &self.config) {
             if late.is_contact() {
                 cx.notify(Event::JoinFailed { contact: late, why: CloseReason::Late });
-                self.back_off(cx);
             } else if let Some(descriptor) = self.passive.remove(late) {
                 self.add_lost(cx, descriptor);
             }
@@ -244,10 +236,14 @@ impl HyParView {
     }
 
     /// Removes and returns the request that `peer` is answering. A contact replies under its real id, not its contact id.
-    fn take_request(&mut self, peer: PeerId) -> Option<PendingRequest> {
-        let by_name = self.requests.iter().position(|request| request.id == peer);
-        let i = by_name.or_else(|| self.requests.iter().position(|request| request.id.is_contact()))?;
-        let request = self.requests.remove(i);
+    fn take_request(&mut self, peer: PeerId) -> Option<Request> {
+        let request = match self.requests.to(peer).or_else(|| self.requests.awaited_join()) {
+            Some(request) => request,
+            // A neighbour answers a request that was repeated, or that crossed its own. It is not a slow contact.
+            None if self.is_linked(peer) => return None,
+            None => self.requests.overdue_join()?,
+        };
+        self.requests.remove(request.id);
         if request.id.is_contact() {
             self.join_contact = Some(request.id);
             self.seed_watch.on_contact_answer(peer);
@@ -280,7 +276,7 @@ impl HyParView {
                 let others = self.alternatives(cx, peer);
                 return cx.reply(from.path, Message::Refuse(others));
             }
-            let deadline = cx.now + self.config.answer * 2;
+            let deadline = cx.now + self.config.max_silence();
             self.accepted.push(Accepted { descriptor, deadline, may_evict, room });
             self.schedule_timeout(cx);
         }
@@ -368,7 +364,7 @@ impl HyParView {
         {
             return;
         }
-        let Some(PendingRequest { may_evict, to_evict, .. }) = self.take_request(descriptor.id()) else { return };
+        let Some(Request { may_evict, to_evict, .. }) = self.take_request(descriptor.id()) else { return };
         let (peer, room) = (descriptor.id(), if to_evict.is_none() { Some(descriptor.clone()) } else { None });
         if self.link(cx, descriptor, may_evict, to_evict, room) {
             let mark = self.mark(cx.now, true);
@@ -434,7 +430,8 @@ impl HyParView {
         self.temporary_addresses.retain(|other| *other != peer);
         self.passive.remove(peer);
         self.lost.retain(|lost| lost.id() != peer);
-        self.requests.retain(|request| request.id != peer);
+        self.requests.remove(peer);
+        self.accepted.retain(|accepted| accepted.descriptor.id() != peer);
         if self.links.is_empty() {
             self.swaps_left = INITIAL_SWAPS;
         }

@@ -27,7 +27,8 @@ pub struct Config {
     /// The number of consecutive unanswered pings after which a neighbour has failed. Default: 6. With 20 % packet loss, six
     /// pings or their acks are lost in a row once in 460 times.
     pub pings: u32,
-    /// The timeout for the reply to a ping or a neighbour request. Default: 500 ms.
+    /// How long a node waits for a reply before it repeats a ping, or sends a neighbour request to another candidate. A reply
+    /// still counts for [`pings`](Config::pings) times as long. Default: 500 ms.
     pub answer: Duration,
 }
 
@@ -38,6 +39,11 @@ impl Config {
     pub const MAX_WALK: u8 = 32;
     /// The maximum size of the passive view.
     pub const MAX_PASSIVE: usize = 1000;
+
+    /// Returns how long a peer may take to answer before it counts as failed.
+    pub(crate) fn max_silence(&self) -> Duration {
+        self.answer * self.pings
+    }
 
     /// Validates the settings.
     ///
@@ -63,7 +69,7 @@ impl Config {
 }
 
 impl Default for Config {
-    /// Returns settings for networks with a latency of up to half a second.
+    /// Returns settings for networks with round trips of less than three seconds.
     fn default() -> Self {
         Config {
             active: 5,

@@ -46,6 +46,7 @@ mod descriptor;
 mod failure_detection;
 mod message;
 mod passive_view;
+mod requests;
 mod seed_watch;
 mod walks;
 
@@ -57,11 +58,12 @@ pub use deprecated::*;
 pub use descriptor::PeerDescriptor;
 pub use message::{Mark, Message, Priority};
 
-use active_view::{Accepted, Neighbour, PendingRequest};
+use active_view::{Accepted, Neighbour};
 use bruit_proto::{Change, CloseReason, Context, Duration, Origin, PeerId, Peers, Protocol, Record, Rng, Time};
 use census::Census;
 use failure_detection::OutsideProbe;
 use passive_view::PassiveView;
+use requests::Requests;
 use seed_watch::SeedWatch;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -135,7 +137,7 @@ pub struct HyParView {
     /// The active view, sorted by id.
     links: Vec<Neighbour>,
     passive: PassiveView,
-    requests: Vec<PendingRequest>,
+    requests: Requests,
     accepted: Vec<Accepted>,
     /// The number of failed requests since the active view last changed. No request is sent before `retry_at`.
     refusals: u32,
@@ -172,7 +174,7 @@ impl HyParView {
             descriptor: PeerDescriptor::of(&record),
             links: Vec::new(),
             passive: PassiveView::default(),
-            requests: Vec::new(),
+            requests: Requests::default(),
             accepted: Vec::new(),
             refusals: 0,
             retry_at: Time::ZERO,
@@ -226,7 +228,7 @@ impl HyParView {
         let descriptors = self.neighbours().chain(self.accepted.iter().map(|accepted| &accepted.descriptor)).chain(&self.lost);
         let rooms = self.accepted.iter().filter_map(|accepted| accepted.room.as_ref());
         let lists = self.links.capacity() * size_of::<Neighbour>()
-            + self.requests.capacity() * size_of::<PendingRequest>()
+            + self.requests.memory()
             + self.accepted.capacity() * size_of::<Accepted>()
             + self.lost.capacity() * size_of::<PeerDescriptor>()
             + (self.seeds.capacity() + self.temporary_addresses.capacity() + self.shuffled.capacity()) * size_of::<PeerId>();

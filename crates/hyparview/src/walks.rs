@@ -41,12 +41,12 @@ impl HyParView {
 
     /// Sends a join request to the next contact.
     pub(crate) fn send_join(&mut self, cx: Cx<'_, '_>) {
-        if cx.now < self.retry_at || self.requests.len() >= self.config.active {
+        if cx.now < self.retry_at || self.requests.awaited().len() >= self.config.active {
             return;
         }
         let Some(contact) = self.seeds.pop_front() else { return };
         self.seeds.push_back(contact);
-        if !self.has_request_to(contact) {
+        if self.requests.awaited().iter().all(|request| request.id != contact) {
             cx.send(contact, Message::Join(self.descriptor.clone()));
             self.track_request(cx, contact, false, None);
         }

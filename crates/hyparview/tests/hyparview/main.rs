@@ -3,5 +3,6 @@
 mod address;
 mod common;
 mod conformance;
+mod latency;
 mod paper;
 mod views;

@@ -29,13 +29,17 @@ pub(crate) struct Cluster {
 impl Cluster {
     /// Creates `n` nodes that have not joined.
     pub(crate) fn new(n: u32, seed: u64, config: Config, loss_ppm: u32) -> Cluster {
-        let (config, mut site) = (Arc::new(config), 0);
-        let links = Links { loss_ppm, ..Links::default() };
+        Cluster::with_links(n, seed, config, Links { loss_ppm, ..Links::default() })
+    }
+
+    pub(crate) fn with_links(n: u32, seed: u64, config: Config, links: Links) -> Cluster {
+        let config = Arc::new(config);
+        let mut site = 0;
         let make = |_| {
             site += 1;
             HyParView::new(config.clone(), record(site)).expect("the settings are valid")
         };
-        Cluster { net: Harness::with_ids((1..=n).map(id).collect(), seed, links, make), n }
+        Cluster { net: Harness::with_ids((1..=n).map(id).collect(), seed, links, make).without_trace_hash(), n }
     }
 
     /// Creates `n` nodes, joins them through the first at intervals of `interval`, and runs them for a minute.
