@@ -11,7 +11,6 @@ mod settings;
 mod transport;
 mod verdicts;
 
-use crate::debian::{have, skipped};
 use crate::machine::{Agent, Machine, assert_exit, text};
 use crate::share;
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, date_time_ymd};
@@ -139,8 +138,4 @@ fn finish(command: &mut Command, code: i32) -> String {
 #[track_caller]
 fn assert_contains(text: &str, part: &str) {
     assert!(text.contains(part), "{part:?} is not in:\n{text}");
-}
-
-fn lacks_curl() -> bool {
-    have(&[("curl", "curl")]).inspect_err(|why| skipped("requests with curl", why)).is_err()
 }

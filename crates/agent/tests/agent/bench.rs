@@ -1,7 +1,7 @@
 //! The benchmarks that measure agents, at their smallest sizes. No test asserts a time that depends on the machine.
 
-use crate::debian::{have, run, skipped};
-use crate::share::{low_priority, without_browsers};
+use crate::debian::{require, run};
+use crate::share::low_priority;
 use serde_json::Value;
 use std::process::Command;
 
@@ -21,6 +21,7 @@ fn assert_positive(figures: &Value, names: &[&str]) {
 }
 
 #[test]
+#[ignore = "a benchmark"]
 fn stack_bench_completes_every_step() {
     let figures = &report(low_priority(BRUIT), "stack --nodes 6 --values 100,5000 --events 20")["figures"];
     assert_positive(figures, &["start_members_ms", "start_state_ms", "start_kv_ms", "start_history_ms", "start_bytes"]);
@@ -31,14 +32,15 @@ fn stack_bench_completes_every_step() {
 }
 
 #[test]
+#[ignore = "a benchmark"]
 fn simulated_query_bench_keeps_its_bounds() {
     let report = report(low_priority(BRUIT), "query --virtual --nodes 9");
     assert_eq!(report["bounds"].as_array().map(Vec::len), Some(3), "{report}");
 }
 
 #[test]
+#[ignore = "a benchmark"]
 fn twelve_agents_rotate_their_key_under_load_without_loss_or_suspicion() {
-    let _quiet = without_browsers();
     // The long timeouts of this profile keep a busy machine from causing a suspicion.
     let report = report(Command::new(BRUIT), "rotate --profile wan");
     assert!(report["agents"] == 12 && report["events_sent"].as_u64() > Some(0), "{report}");
@@ -46,6 +48,7 @@ fn twelve_agents_rotate_their_key_under_load_without_loss_or_suspicion() {
 }
 
 #[test]
+#[ignore = "a benchmark"]
 fn scale_bench_converges_after_every_phase() {
     let report = report(low_priority(BRUIT), "scale --nodes 9 --batches 3");
     let phases = report["phases"].as_array().expect("a list");
@@ -55,17 +58,16 @@ fn scale_bench_converges_after_every_phase() {
 
 /// Without a network namespace, the traffic of the other tests would keep the counters from ever being idle.
 #[cfg(target_os = "linux")]
-fn have_serf_and_isolation() -> Result<String, String> {
-    have(&[("serf", "serf"), ("iproute2", "ip")])?;
-    run(Command::new("unshare").args(["--map-root-user", "--net", "true"]))
+fn require_serf_and_isolation() {
+    require(&[("serf", "serf"), ("iproute2", "ip")]);
+    run(Command::new("unshare").args(["--map-root-user", "--net", "true"])).expect("a network namespace");
 }
 
 #[test]
 #[cfg(target_os = "linux")]
+#[ignore = "a benchmark"]
 fn serf_bench_measures_both_systems() {
-    if let Err(why) = have_serf_and_isolation() {
-        return skipped("bench serf", &why);
-    }
+    require_serf_and_isolation();
     let report = report(Command::new(BRUIT), "serf --nodes 4 --idle 2s --events 1");
     assert_eq!((&report["isolated"], &report["peer"]["name"]), (&true.into(), &"serf".into()), "{report}");
     for figures in [&report["bruit"], &report["peer"]["figures"]] {
@@ -76,10 +78,9 @@ fn serf_bench_measures_both_systems() {
 
 #[test]
 #[cfg(target_os = "linux")]
+#[ignore = "a benchmark"]
 fn query_bench_measures_both_systems() {
-    if let Err(why) = have_serf_and_isolation() {
-        return skipped("bench query", &why);
-    }
+    require_serf_and_isolation();
     let report = report(Command::new(BRUIT), "query --nodes 3 --queries 1");
     assert_positive(&report["bruit"], &["last_answer_p50_ms"]);
     assert_positive(&report["peer"]["figures"], &["last_answer_p50_ms"]);
@@ -88,6 +89,7 @@ fn query_bench_measures_both_systems() {
 /// Consul is not a Debian package, so it is measured only where it is already installed.
 #[test]
 #[cfg(target_os = "linux")]
+#[ignore = "a benchmark"]
 fn services_bench_completes_every_step() {
     let report = report(Command::new(BRUIT), "services --nodes 5 --instances 70 --waiting 20 --for 20ms");
     for figures in [&report["bruit"], &report["peer"]["figures"]].into_iter().filter(|figures| !figures.is_null()) {
@@ -99,10 +101,9 @@ fn services_bench_completes_every_step() {
 
 #[test]
 #[cfg(target_os = "linux")]
+#[ignore = "a benchmark"]
 fn requests_bench_measures_all_systems() {
-    if let Err(why) = have(&[("etcd-server", "etcd"), ("nginx-light", "nginx")]) {
-        return skipped("bench requests", &why);
-    }
+    require(&[("etcd-server", "etcd"), ("nginx-light", "nginx")]);
     let report = report(Command::new(BRUIT), "requests --trials 1 --for 10ms");
     for (part, figures) in [("put", ["put_p50_us", "put_64_clients_p50_us"]), ("forward", ["small_p50_us", "large_p50_us"])] {
         assert_positive(&report[part]["bruit"], &figures);

@@ -5,7 +5,7 @@
 
 mod tools;
 
-use crate::share::{port, with_browser};
+use crate::share::port;
 use std::path::Path;
 use std::process::Command;
 use std::sync::{Condvar, Mutex};
@@ -55,8 +55,7 @@ fn assert_succeeds(command: &mut Command) {
 #[track_caller]
 fn run_js_tests(file: &str) {
     let _slot = Slot::take();
-    let _permit = with_browser();
-    let Some(installed) = tools::installed() else { return };
+    let installed = tools::installed();
     let mut node = Command::new("node");
     node.args(["--test", "--test-reporter=spec"]).arg(Path::new(TEST_DIR).join(file));
     node.env("PORTS", [(); PORTS].map(|()| port().to_string()).join(" "));
@@ -64,15 +63,17 @@ fn run_js_tests(file: &str) {
 }
 
 #[test]
+#[ignore = "needs npm"]
 fn page_scripts_pass_type_check() {
-    let Some(installed) = tools::installed() else { return };
+    let installed = tools::installed();
     let compiler = installed.join("node_modules/.bin/tsc");
     assert_succeeds(Command::new(compiler).args(["--project", &format!("{TEST_DIR}/tsconfig.json")]));
 }
 
 #[test]
+#[ignore = "needs npm"]
 fn page_scripts_and_their_tests_pass_eslint() {
-    let Some(installed) = tools::installed() else { return };
+    let installed = tools::installed();
     let config = installed.join("eslint.config.mjs");
     std::fs::copy(Path::new(TEST_DIR).join("eslint.config.mjs"), &config).expect("the configuration");
     let mut eslint = Command::new(installed.join("node_modules/.bin/eslint"));
@@ -81,91 +82,109 @@ fn page_scripts_and_their_tests_pass_eslint() {
 }
 
 #[test]
+#[ignore = "needs a browser"]
 fn cluster_view() {
     run_js_tests("cluster.mjs");
 }
 
 #[test]
+#[ignore = "needs a browser"]
 fn dashboard_members_and_health() {
     run_js_tests("members.mjs");
 }
 
 #[test]
+#[ignore = "needs a browser"]
 fn dashboard_services() {
     run_js_tests("services.mjs");
 }
 
 #[test]
+#[ignore = "needs a browser"]
 fn dashboard_key_value_browser() {
     run_js_tests("store.mjs");
 }
 
 #[test]
+#[ignore = "needs a browser"]
 fn demo_scenes_are_explained() {
     run_js_tests("scenes.mjs");
 }
 
 #[test]
+#[ignore = "needs a browser"]
 fn event_coverage_is_limited_to_observed_nodes() {
     run_js_tests("reach.mjs");
 }
 
 #[test]
+#[ignore = "needs a browser"]
 fn partial_membership_view() {
     run_js_tests("neighbours.mjs");
 }
 
 #[test]
+#[ignore = "needs a browser"]
 fn ring_view_shows_moving_slots() {
     run_js_tests("ring.mjs");
 }
 
 #[test]
+#[ignore = "needs a browser"]
 fn exchange_view_matches_trace() {
     run_js_tests("exchange.mjs");
 }
 
 #[test]
+#[ignore = "needs a browser"]
 fn averages_converge() {
     run_js_tests("averages.mjs");
 }
 
 #[test]
+#[ignore = "needs a browser"]
 fn page_reconnects_to_restarted_agent() {
     run_js_tests("reconnect.mjs");
 }
 
 #[test]
+#[ignore = "needs a browser"]
 fn page_asks_for_a_token() {
     run_js_tests("tokens.mjs");
 }
 
 #[test]
+#[ignore = "needs a browser"]
 fn accessibility() {
     run_js_tests("access.mjs");
 }
 
 #[test]
+#[ignore = "needs a browser"]
 fn two_hundred_nodes_are_shown() {
     run_js_tests("many.mjs");
 }
 
 #[test]
+#[ignore = "needs a browser"]
 fn lab_page_matches_command_line() {
     run_js_tests("lab.mjs");
 }
 
 #[test]
+#[ignore = "needs a browser"]
 fn lab_presets_show_what_they_explain() {
     run_js_tests("lab_presets.mjs");
 }
 
 #[test]
+#[ignore = "needs a browser"]
 fn lab_page_draws_topologies() {
     run_js_tests("lab_topology.mjs");
 }
 
 #[test]
+#[ignore = "needs a browser"]
 fn ten_thousand_nodes_are_played() {
     run_js_tests("lab_many.mjs");
 }

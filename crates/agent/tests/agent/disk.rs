@@ -1,8 +1,8 @@
 //! Data directories that are full, do not support fsync, or were written by a later version.
 
-use crate::debian::{have, run};
+use crate::debian::run;
 use crate::http::get;
-use crate::machine::{Agent, Machine, assert_exit, assert_stderr, skipped, text};
+use crate::machine::{Agent, Machine, assert_exit, assert_stderr, text};
 use crate::wait::{self, poll};
 use serde_json::Value;
 use std::fs;
@@ -16,9 +16,6 @@ fn set_file_size_limit(agent: &Agent, bytes: &str) -> bool {
 
 #[test]
 fn write_failure_and_recovery_are_reported() {
-    if let Err(why) = have(&[("util-linux", "prlimit")]) {
-        return skipped("a full disk", &why);
-    }
     let machine = Machine::new();
     let dir = machine.path("data");
     // Ignore SIGXFSZ, which would kill the agent when it writes beyond the limit.
@@ -68,9 +65,6 @@ fn data_directory_of_later_version_is_rejected_and_left_unchanged() {
 #[test]
 #[cfg(target_os = "linux")]
 fn first_start_works_without_directory_fsync() {
-    if let Err(why) = have(&[("gcc", "cc")]) {
-        return skipped("directories without fsync", &why);
-    }
     let machine = Machine::new();
     let (source, shim) = (machine.path("fsync.c"), machine.path("fsync.so"));
     let program = "#define _GNU_SOURCE\n#include <errno.h>\n#include <sys/stat.h>\n#include <sys/syscall.h>\n#include <unistd.h>\n\

@@ -1,7 +1,7 @@
 //! The agent's DNS server, with real clients: dig, dnsmasq and HAProxy.
 #![cfg(target_os = "linux")]
 
-use crate::debian::{have, run, skipped};
+use crate::debian::{require, run};
 use crate::machine::{Agent, Machine, assert_exit, assert_stderr};
 use crate::metrics::metric;
 use crate::pages::blocks;
@@ -55,10 +55,9 @@ fn wait_for_output(port: u16, arguments: &str, parts: &[&str]) {
 }
 
 #[test]
+#[ignore = "needs dig"]
 fn dig_follows_the_catalog() {
-    if let Err(why) = have(&[DIG]) {
-        return skipped("dig", &why);
-    }
+    require(&[DIG]);
     let machine = Machine::new();
     let ([_a, _b, c], port) = start_cluster(&machine);
     for transport in ["+notcp", "+tcp", "+noedns"] {
@@ -78,10 +77,9 @@ fn dig_follows_the_catalog() {
 }
 
 #[test]
+#[ignore = "needs dig"]
 fn agent_fails_until_it_has_synced_and_marks_stale_answers() {
-    if let Err(why) = have(&[DIG]) {
-        return skipped("dig", &why);
-    }
+    require(&[DIG]);
     let (machine, seed) = (Machine::new(), share::address());
     let (_a, _, port) = start(&machine, &["--join", &seed]);
     wait_for_output(port, "web.service.bruit", &["status: SERVFAIL", "EDE: 14"]);
@@ -96,10 +94,9 @@ fn agent_fails_until_it_has_synced_and_marks_stale_answers() {
 }
 
 #[test]
+#[ignore = "needs dig"]
 fn domain_and_ttl_are_reloaded() {
-    if let Err(why) = have(&[DIG]) {
-        return skipped("dig", &why);
-    }
+    require(&[DIG]);
     let machine = Machine::new();
     let file = machine.write("bruit.toml", "");
     let (_a, _, port) = start(&machine, &["-c", &file]);
@@ -111,10 +108,9 @@ fn domain_and_ttl_are_reloaded() {
 }
 
 #[test]
+#[ignore = "needs dig and dnsmasq"]
 fn dnsmasq_forwards_to_the_agent() {
-    if let Err(why) = have(&[DIG, ("dnsmasq-base", "dnsmasq")]) {
-        return skipped("dnsmasq", &why);
-    }
+    require(&[DIG, ("dnsmasq-base", "dnsmasq")]);
     let (machine, front) = (Machine::new(), share::port());
     let ([_a, _b, c], port) = start_cluster(&machine);
     let mut dnsmasq = Command::new("dnsmasq");
@@ -138,10 +134,9 @@ fn haproxy_servers(socket: &str) -> Option<BTreeSet<String>> {
 }
 
 #[test]
+#[ignore = "needs haproxy"]
 fn haproxy_fills_its_servers_from_srv_records() {
-    if let Err(why) = have(&[("haproxy", "haproxy")]) {
-        return skipped("HAProxy", &why);
-    }
+    require(&[("haproxy", "haproxy")]);
     let machine = Machine::new();
     let ([_a, _b, c], port) = start_cluster(&machine);
     let proxies = ["", "tcp@"].map(|transport| {
@@ -166,11 +161,10 @@ fn haproxy_fills_its_servers_from_srv_records() {
 
 /// The first proxy has the manual's configuration. The second asks over UDP, where only some of the records fit.
 #[test]
+#[ignore = "needs haproxy"]
 fn haproxy_keeps_its_servers_while_answers_are_truncated() {
     const INSTANCES: usize = 40;
-    if let Err(why) = have(&[("haproxy", "haproxy")]) {
-        return skipped("HAProxy", &why);
-    }
+    require(&[("haproxy", "haproxy")]);
     let machine = Machine::new();
     let table = |i| format!("services.web-{i} = {{ name = 'web', port = 80, address = '127.1.0.{i}' }}\n");
     let (_a, _, port) = start(&machine, &["-c", &machine.write("bruit.toml", (1..=INSTANCES).map(table).collect::<String>())]);
@@ -217,10 +211,9 @@ fn replies_come_from_the_address_that_was_asked() {
 }
 
 #[test]
+#[ignore = "needs dig"]
 fn the_own_zone_is_preferred_while_it_has_a_passing_instance() {
-    if let Err(why) = have(&[DIG]) {
-        return skipped("dig", &why);
-    }
+    require(&[DIG]);
     let machine = Machine::new();
     let (_a, seed, port) = start(&machine, &["--tag", "zone=east", "--dns-prefer-zone", "true"]);
     let _b = machine.start("b", &["--join", &seed]);

@@ -1,6 +1,6 @@
 //! The forwarder as an HTTP intermediary.
 
-use crate::debian::{have, skipped};
+use crate::debian::require;
 use crate::forward::{all_ready, start_server};
 use crate::machine::{Agent, Machine, assert_exit, text};
 use crate::share::address;
@@ -108,10 +108,9 @@ fn a_tunnel_holds_its_connection_slot_until_it_closes() {
 }
 
 #[test]
+#[ignore = "needs nginx"]
 fn nginx_stores_uploads_that_other_owners_could_not_take() {
-    if let Err(why) = have(&[("nginx-light", "nginx")]) {
-        return skipped("nginx", &why);
-    }
+    require(&[("nginx-light", "nginx")]);
     let machine = Machine::new();
     let (root, config, nginx) = (machine.path("www"), machine.path("nginx.conf"), address());
     std::fs::create_dir(&root).unwrap();

@@ -2,7 +2,7 @@
 #![cfg(target_os = "linux")]
 
 use crate::house::repository::root;
-use crate::machine::{Agent, Machine, assert_exit, skipped, text};
+use crate::machine::{Agent, Machine, assert_exit, text};
 use crate::metrics_listener::request;
 use crate::name_server::{NameServer, SERVICE};
 use crate::wait::Deadline;
@@ -51,28 +51,21 @@ struct StatefulSet {
 
 impl StatefulSet {
     /// Creates a set without pods. `test` selects a separate subnet.
-    fn new(test: u8) -> Option<StatefulSet> {
+    fn new(test: u8) -> StatefulSet {
         let machine = Machine::new();
         let address = Ipv4Addr::new(127, test, (std::process::id() % 250) as u8, 1);
-        let dns = NameServer::start(&machine, address).map_err(|why| skipped("the StatefulSet", &why)).ok()?;
+        let dns = NameServer::start(&machine, address);
         let container = manifest().1["spec"]["template"]["spec"]["containers"][0].clone();
-        Some(StatefulSet {
-            pods: BTreeMap::new(),
-            container,
-            dns,
-            key: machine.key("cluster.key"),
-            last_address: address,
-            machine,
-        })
+        StatefulSet { pods: BTreeMap::new(), container, dns, key: machine.key("cluster.key"), last_address: address, machine }
     }
 
     /// Creates a set of three ready pods that have the key `colour`.
-    fn with_data(test: u8) -> Option<StatefulSet> {
-        let mut set = StatefulSet::new(test)?;
+    fn with_data(test: u8) -> StatefulSet {
+        let mut set = StatefulSet::new(test);
         set.start(&ALL);
         set.until_ready(&ALL);
         set.put("blue");
-        Some(set)
+        set
     }
 
     /// Starts pods with the command from the manifest. Each gets a new address, which the service publishes only after the start.
@@ -174,8 +167,9 @@ fn name(ordinal: u8) -> String {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn pods_form_a_cluster_without_outside_dns() {
-    let Some(mut set) = StatefulSet::new(78) else { return };
+    let mut set = StatefulSet::new(78);
     set.start(&[0]);
     set.until_waiting(0, 1);
     set.start(&[1, 2]);
@@ -185,8 +179,9 @@ fn pods_form_a_cluster_without_outside_dns() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn pods_that_have_lost_their_volumes_wait_for_the_one_with_the_data() {
-    let Some(mut set) = StatefulSet::with_data(79) else { return };
+    let mut set = StatefulSet::with_data(79);
     for lost in [&[0][..], &[0, 1]] {
         set.stop(&ALL, "-KILL");
         for (&ordinal, met) in lost.iter().zip(1..) {
@@ -202,8 +197,9 @@ fn pods_that_have_lost_their_volumes_wait_for_the_one_with_the_data() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn pods_keep_their_data_through_an_update_and_resume_at_new_addresses() {
-    let Some(mut set) = StatefulSet::with_data(81) else { return };
+    let mut set = StatefulSet::with_data(81);
     for ordinal in [2, 1, 0] {
         set.stop(&[ordinal], "-TERM");
         if ordinal == 1 {
@@ -218,8 +214,9 @@ fn pods_keep_their_data_through_an_update_and_resume_at_new_addresses() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn the_set_scales_down_to_one_pod_and_up_again() {
-    let Some(mut set) = StatefulSet::with_data(82) else { return };
+    let mut set = StatefulSet::with_data(82);
     set.stop(&[1, 2], "-TERM");
     set.assert_ready_with(&[0], "blue");
     assert_exit(&set.exec(0, "kv put colour green"), 0);
@@ -232,8 +229,9 @@ fn the_set_scales_down_to_one_pod_and_up_again() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn the_last_survivor_stays_ready() {
-    let Some(mut set) = StatefulSet::with_data(83) else { return };
+    let mut set = StatefulSet::with_data(83);
     set.stop(&[0, 1], "-KILL");
     set.machine.wait_for_members(&["bruit-2"], 1);
     set.assert_ready_with(&[2], "blue");

@@ -3,10 +3,10 @@
 
 #![cfg(target_os = "linux")]
 
-use crate::debian::{have, run};
+use crate::debian::{require, require_root, run};
 use crate::http::{request, try_http};
 use crate::kv::{wait_for_absence, wait_for_value};
-use crate::machine::{Agent, Machine, assert_exit, assert_stderr, copy_dir, skipped, text};
+use crate::machine::{Agent, Machine, assert_exit, assert_stderr, copy_dir, text};
 use crate::partition::hosts;
 use crate::share::address;
 use crate::wait::{self, Deadline, SetOnDrop};
@@ -165,8 +165,9 @@ fn acknowledged_writes_survive_sigkill() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn both_sides_of_a_partition_write_and_delete() {
-    let Some(hosts) = hosts(5) else { return };
+    let hosts = hosts(5);
     let machine = Machine::new();
     let start = |host, name: &str, port| {
         let dir = machine.path(&format!("data-{name}"));
@@ -233,9 +234,9 @@ fn restoring_old_backup_resurrects_nothing() {
 }
 
 /// Returns the `LD_PRELOAD` value for libfaketime, which shifts the wall clock of a process.
-fn faketime() -> Result<String, String> {
-    have(&[("faketime", "faketime")])?;
-    run(Command::new("faketime").args(["-m", "-f", "+0", "printenv", "LD_PRELOAD"])).map(|path| path.trim().to_owned())
+fn faketime() -> String {
+    require(&[("faketime", "faketime")]);
+    run(Command::new("faketime").args(["-m", "-f", "+0", "printenv", "LD_PRELOAD"])).expect("faketime runs").trim().to_owned()
 }
 
 /// Starts an agent whose wall clock is shifted by `offset`, in the format of faketime(1).
@@ -247,11 +248,9 @@ fn start_with_clock_offset(machine: &Machine, name: &str, offset: &str, library:
 }
 
 #[test]
+#[ignore = "needs faketime"]
 fn clocks_a_year_apart_lose_no_write() {
-    let library = match faketime() {
-        Ok(library) => library,
-        Err(why) => return skipped("clocks a year apart", &why),
-    };
+    let library = faketime();
     let machine = Machine::new();
     let (_a, at) = machine.start("a", &[]);
     let dir = machine.path("data-c");
@@ -284,12 +283,12 @@ fn clocks_a_year_apart_lose_no_write() {
 pub(crate) struct Disk(pub(crate) String);
 
 impl Disk {
-    /// Mounts the disk. If that is not allowed, reports the test as skipped and returns `None`.
-    pub(crate) fn mount(machine: &Machine) -> Option<Disk> {
+    pub(crate) fn mount(machine: &Machine) -> Disk {
+        require_root();
         let path = machine.path("disk");
         fs::create_dir(&path).expect("a directory");
-        let mounted = run(Command::new("mount").args(["-t", "tmpfs", "-o", "size=4m", "tmpfs", &path]));
-        mounted.inspect_err(|why| skipped("a full disk", why)).ok().map(|_| Disk(path))
+        run(Command::new("mount").args(["-t", "tmpfs", "-o", "size=4m", "tmpfs", &path])).expect("a mount");
+        Disk(path)
     }
 }
 
@@ -300,9 +299,10 @@ impl Drop for Disk {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn full_disk_rejects_puts_and_accepts_deletes() {
     let machine = Machine::new();
-    let Some(disk) = Disk::mount(&machine) else { return };
+    let disk = Disk::mount(&machine);
     let (_a, at) = machine.start("a", &["--data-dir", &format!("{}/data", disk.0)]);
     let (_b, _) = machine.start("b", &["--join", &at]);
     wait_for_replicas(&machine, "b", 1);

@@ -1,6 +1,6 @@
 //! `bruit kv import`. The files in `exports/` are the output of real Consul and etcd servers.
 
-use crate::machine::{Machine, assert_exit, assert_stderr, skipped, start_one, text};
+use crate::machine::{Machine, assert_exit, assert_stderr, start_one, text};
 use serde_json::{Value, json};
 use std::process::{Command, Output, Stdio};
 
@@ -159,6 +159,6 @@ fn progress_is_shown_on_a_terminal() {
     let command = format!("{} kv import {}", env!("CARGO_BIN_EXE_bruit"), machine.path("file"));
     let mut script = Command::new("script");
     script.args(["-qec", &command, "/dev/null"]).env("XDG_RUNTIME_DIR", &machine.0).env("TERM", "xterm").stdin(Stdio::null());
-    let Ok(out) = script.output() else { return skipped("a terminal", "script(1) is not installed") };
+    let out = script.output().expect("script(1) runs");
     assert!(text(&out.stdout).contains("changes imported"), "{}", text(&out.stdout));
 }

@@ -1,6 +1,5 @@
 //! Test harness that runs agents and commands in an isolated runtime directory.
 
-pub(crate) use crate::debian::skipped;
 use crate::share;
 use crate::wait::{Deadline, poll};
 use rustix::process::{Pid, WaitId, WaitIdOptions, waitid};

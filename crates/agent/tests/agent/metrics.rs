@@ -1,8 +1,8 @@
 //! The Prometheus text format of `/metrics`.
 
-use crate::debian::have;
+use crate::debian::require;
 use crate::http::get;
-use crate::machine::{Machine, run_with_input, skipped, start_three};
+use crate::machine::{Machine, run_with_input, start_three};
 use crate::wait::poll;
 use std::process::Command;
 
@@ -38,10 +38,9 @@ fn metrics_are_prometheus_text() {
 }
 
 #[test]
+#[ignore = "needs promtool"]
 fn promtool_reports_no_problems() {
-    if let Err(why) = have(&[("prometheus", "promtool")]) {
-        return skipped("promtool", &why);
-    }
+    require(&[("prometheus", "promtool")]);
     let (machine, _agents) = start_three(&[]);
     let (_, page) = get(&machine, "/metrics");
     let out = run_with_input(Command::new("promtool").args(["check", "metrics"]), page.as_bytes());

@@ -1,6 +1,6 @@
 //! The alert rules and the dashboard, compared with what agents report.
 
-use crate::debian::{have, run, skipped};
+use crate::debian::{require, run};
 use crate::house::repository::{assert_none, root};
 use crate::machine::Machine;
 use crate::metrics_listener::request;
@@ -86,10 +86,9 @@ fn selectors_include_matchers_and_groups() {
 }
 
 #[test]
+#[ignore = "needs promtool"]
 fn promtool_accepts_the_rules_and_the_queries_of_the_dashboard() {
-    if let Err(why) = have(&[("prometheus", "promtool")]) {
-        return skipped("promtool test rules", &why);
-    }
+    require(&[("prometheus", "promtool")]);
     let machine = Machine::new();
     let rule = |query: &String| json!({ "record": "panel", "expr": query.replace("$__rate_interval", "1m") });
     let rules = json!({ "groups": [{ "name": "dashboard", "rules": panel_queries().iter().map(rule).collect::<Vec<_>>() }] });

@@ -1,6 +1,7 @@
 //! A mock name server for the zone `cluster.local`, whose upstream resolver fails, and commands that use only this server.
 #![cfg(target_os = "linux")]
 
+use crate::debian::require_root;
 use crate::machine::{Machine, text};
 use std::net::{Ipv4Addr, UdpSocket};
 use std::process::Command;
@@ -34,22 +35,19 @@ pub(crate) struct NameServer {
 }
 
 impl NameServer {
-    /// Starts a server on a loopback address. Fails without the right to use port 53 and mount namespaces.
-    pub(crate) fn start(machine: &Machine, address: Ipv4Addr) -> Result<NameServer, String> {
-        let socket = UdpSocket::bind((address, 53)).map_err(|error| format!("cannot bind port 53: {error}"))?;
+    /// Starts a server on a loopback address. Port 53 and mount namespaces need root.
+    pub(crate) fn start(machine: &Machine, address: Ipv4Addr) -> NameServer {
+        require_root();
+        let socket = UdpSocket::bind((address, 53)).expect("port 53");
         socket.set_read_timeout(Some(STOP_INTERVAL)).expect("a timeout");
         let server = NameServer { zone: Arc::default(), files: ["resolv.conf", "nsswitch.conf"].map(|name| machine.path(name)) };
         // The settings that Kubernetes gives a pod, with one search domain of its host.
         let search = "default.svc.cluster.local svc.cluster.local cluster.local example.test";
         std::fs::write(&server.files[0], format!("nameserver {address}\nsearch {search}\noptions ndots:5\n")).expect("a file");
         std::fs::write(&server.files[1], "hosts: dns\n").expect("a file");
-        let probe = server.wrap(&Command::new("true")).output().map_err(|error| error.to_string())?;
-        if !probe.status.success() {
-            return Err(text(&probe.stderr).trim().to_owned());
-        }
         let zone = Arc::downgrade(&server.zone);
         std::thread::spawn(move || serve(&socket, &zone));
-        Ok(server)
+        server
     }
 
     /// Sets the addresses of [`SERVICE`]. Without any, that name does not exist.

@@ -1,6 +1,6 @@
 //! Processes in network namespaces, under packet loss, partitions, SIGKILL and SIGSTOP applied by the kernel.
 //!
-//! These tests need Linux, root and namespaces, and are skipped otherwise. The processes run the library's example `member`. The
+//! These tests need Linux, root and namespaces. The processes run the library's example `member`. The
 //! tests are in this binary because they wait for over a minute, as others here do.
 #![cfg(target_os = "linux")]
 
@@ -31,7 +31,7 @@ pub(crate) struct Network {
 
 impl Network {
     fn up(tag: &str, hosts: u32, group: Option<&'static str>) -> Result<Network, String> {
-        debian::have(&[("iproute2", "ip"), ("iptables", "iptables"), ("procps", "sysctl")])?;
+        debian::require(&[("iproute2", "ip"), ("iptables", "iptables"), ("procps", "sysctl")]);
         let network = Network { name: format!("bruit{}{tag}", std::process::id()), hosts, group };
         std::fs::write(network.key_file(), "07".repeat(32)).map_err(|e| e.to_string())?;
         let switch = network.switch();
@@ -172,16 +172,18 @@ impl Member {
     }
 }
 
-/// Creates the namespaces. If that is not allowed, reports the test as skipped and returns `None`.
-pub(crate) fn network(tag: &str, hosts: u32, group: Option<&'static str>) -> Option<Network> {
-    Network::up(tag, hosts, group).inspect_err(|why| debian::skipped("network namespaces", why)).ok()
+/// Creates the namespaces.
+pub(crate) fn network(tag: &str, hosts: u32, group: Option<&'static str>) -> Network {
+    debian::require_root();
+    Network::up(tag, hosts, group).expect("network namespaces")
 }
 
 /// Eight hosts share a link. For the second event, the switch drops multicast traffic to two of them.
 #[test]
+#[ignore = "needs root"]
 fn multicast_reaches_all_hosts_and_gossip_covers_blocked_ones() {
     const HOSTS: u32 = 8;
-    let Some(network) = network("b", HOSTS, Some("239.77.0.1:7947")) else { return };
+    let network = network("b", HOSTS, Some("239.77.0.1:7947"));
     let mut members: Vec<Member> = (1..=HOSTS).map(|i| network.start(i)).collect();
     for (i, member) in (1..).zip(&members) {
         (1..=HOSTS).filter(|j| *j != i).for_each(|j| member.expect_event(0, "up", &format!("node-{j}")));
@@ -201,8 +203,9 @@ fn multicast_reaches_all_hosts_and_gossip_covers_blocked_ones() {
 
 /// A link-local address needs a zone (its interface), and the zone is local to each host.
 #[test]
+#[ignore = "needs root"]
 fn nodes_join_over_link_local_addresses() {
-    let Some(network) = network("c", 2, None) else { return };
+    let network = network("c", 2, None);
     let at = |i: u32| format!("[fe80::{i}%eth0]:7946");
     let mut members = [1, 2].map(|i| {
         sh(&format!("ip -n {} addr add fe80::{i}/64 dev eth0 nodad", network.host(i))).expect("an address");
@@ -217,8 +220,9 @@ fn nodes_join_over_link_local_addresses() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn cluster_survives_loss_partitions_crash_and_pause() {
-    let Some(network) = network("a", 3, None) else { return };
+    let network = network("a", 3, None);
     let [one, two, mut three] = [1, 2, 3].map(|i| network.start(i));
     wait_for_membership(&one, &two, &three);
     loss(&network, &one, &two, &mut three);

@@ -1,8 +1,8 @@
 //! An agent that cannot exchange data with its cluster reports the cause and the remedy.
 #![cfg(target_os = "linux")]
 
-use crate::debian::have;
-use crate::machine::{Machine, assert_exit, skipped, start_three, text};
+use crate::debian::require;
+use crate::machine::{Machine, assert_exit, start_three, text};
 use crate::partition::Hosts;
 use crate::wait::poll;
 use serde_json::Value;
@@ -20,13 +20,15 @@ fn fails_with(health: &Value, check: &str, word: &str) -> bool {
     health["checks"][check] == false && health["problems"][check].as_str().is_some_and(|problem| problem.contains(word))
 }
 
-fn hosts(id: u32) -> Option<Hosts> {
-    have(&[("iptables", "iptables")]).and_then(|()| Hosts::up(id)).map_err(|why| skipped("network faults", &why)).ok()
+fn hosts(id: u32) -> Hosts {
+    require(&[("iptables", "iptables")]);
+    crate::partition::hosts(id)
 }
 
 #[test]
+#[ignore = "needs root"]
 fn blocked_udp_fails_the_blocked_agent_and_not_its_peers() {
-    let Some(hosts) = hosts(40) else { return };
+    let hosts = hosts(40);
     let machine = Machine::new();
     let _a = hosts.agent_at(&machine, 2, "a", "10.79.0.2:7946", &[]);
     let _c = hosts.agent_at(&machine, 2, "c", "10.79.0.2:7947", &[]);
@@ -46,8 +48,9 @@ fn blocked_udp_fails_the_blocked_agent_and_not_its_peers() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn unreachable_advertised_address_is_reported() {
-    let Some(hosts) = hosts(41) else { return };
+    let hosts = hosts(41);
     let machine = Machine::new();
     let _a = hosts.agent_at(&machine, 2, "a", "10.79.0.2:7946", &[]);
     let _b = hosts.agent_at(&machine, 1, "b", "10.79.0.1:7946", &["--advertise", "10.79.0.99:7946"]);
@@ -55,8 +58,9 @@ fn unreachable_advertised_address_is_reported() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_loopback_bind_is_blamed_and_not_the_seed() {
-    let Some(hosts) = hosts(42) else { return };
+    let hosts = hosts(42);
     let machine = Machine::new();
     let _a = hosts.agent_at(&machine, 2, "a", "10.79.0.2:7946", &[]);
     let b = hosts.agent_at(&machine, 1, "b", "127.0.0.1:7946", &[]);
@@ -68,8 +72,9 @@ fn a_loopback_bind_is_blamed_and_not_the_seed() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn an_agent_that_is_cut_off_from_several_members_is_not_ready() {
-    let Some(hosts) = hosts(43) else { return };
+    let hosts = hosts(43);
     let machine = Machine::new();
     let _a = hosts.agent_at(&machine, 2, "a", "10.79.0.2:7946", &[]);
     let _c = hosts.agent_at(&machine, 2, "c", "10.79.0.2:7947", &[]);

@@ -1,16 +1,15 @@
 //! Event streams behind a real nginx with its default settings.
 
-use crate::debian::{have, skipped};
+use crate::debian::require;
 use crate::machine::{Agent, Follower, Machine, assert_exit};
 use crate::{share, wait};
 use std::net::TcpStream;
 use std::process::Command;
 
 #[test]
+#[ignore = "needs nginx and curl"]
 fn streams_are_not_held_back_and_an_empty_last_event_id_means_none() {
-    if let Err(why) = have(&[("nginx", "nginx"), ("curl", "curl")]) {
-        return skipped("streams behind nginx", &why);
-    }
+    require(&[("nginx", "nginx"), ("curl", "curl")]);
     let machine = Machine::new();
     let upstream = share::address();
     let proxy = share::address();

@@ -1,7 +1,7 @@
 //! The Debian package that `contrib/debian/build` makes of the binary under test.
 #![cfg(target_os = "linux")]
 
-use crate::debian::{have, run, skipped};
+use crate::debian::{require, require_root, run};
 use crate::machine::{Machine, assert_exit, assert_stderr};
 use std::process::Command;
 
@@ -10,16 +10,16 @@ const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/agent/package"
 
 /// One test, because building the package takes several seconds. At low priority it would finish long after all other tests.
 #[test]
+#[ignore = "needs root and Debian's packaging tools"]
 fn package_passes_lintian_installs_runs_and_uninstalls() {
-    if let Err(why) = have(&[
+    require_root();
+    require(&[
         ("debhelper", "dh"),
         ("lintian", "lintian"),
         ("systemd", "systemd-sysusers"),
         ("curl", "curl"),
         ("iproute2", "ss"),
-    ]) {
-        return skipped("the Debian package", &why);
-    }
+    ]);
     let machine = Machine::new();
     let mut build = Command::new(BUILD);
     build.args(["--binary", env!("CARGO_BIN_EXE_bruit"), "--out", &machine.path("with space")]).env("CARGO_NET_OFFLINE", "true");
@@ -30,15 +30,9 @@ fn package_passes_lintian_installs_runs_and_uninstalls() {
 
     let scratch = machine.path("scratch");
     std::fs::create_dir(&scratch).expect("a directory");
-    let sandbox = |script: &str| {
-        let mut command = Command::new("unshare");
-        command.args(["--mount", "--net", "--pid", "--fork", "--kill-child", "bash", &format!("{SCRIPTS}/sandbox.sh")]);
-        run(command.args([&scratch, package, script]))
-    };
-    match sandbox("/dev/null") {
-        Ok(_) => drop(sandbox(&format!("{SCRIPTS}/lifecycle.sh")).unwrap_or_else(|why| panic!("{why}"))),
-        Err(why) => skipped("installing the Debian package", &why),
-    }
+    let mut sandbox = Command::new("unshare");
+    sandbox.args(["--mount", "--net", "--pid", "--fork", "--kill-child", "bash", &format!("{SCRIPTS}/sandbox.sh")]);
+    run(sandbox.args([&scratch, package, &format!("{SCRIPTS}/lifecycle.sh")])).unwrap_or_else(|why| panic!("{why}"));
 
     let lintian = Command::new("lintian").args(["--allow-root", "--fail-on", "error,warning", package]).output();
     assert_exit(&lintian.expect("lintian runs"), 0);

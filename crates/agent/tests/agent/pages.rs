@@ -8,7 +8,7 @@
 //! Each page has its own directory and loopback address, so that its agents are isolated from those of other tests.
 #![cfg(target_os = "linux")]
 
-use crate::debian::{have, run, skipped};
+use crate::debian::{require, require_root};
 use crate::share::low_priority;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -106,17 +106,16 @@ fn page(name: &str, number: u32) {
     let mut text = std::fs::read_to_string(&file).expect(name);
     let sandbox = Sandbox::new(number);
     let script: Vec<&str> = blocks(&text, "sh").into_iter().map(|block| block.1).collect();
-    let is_used = |(_, program): &(&str, &str)| script.iter().any(|block| block.contains(&format!("{program} ")));
-    if let Err(why) = have(&PROGRAMS.into_iter().filter(is_used).collect::<Vec<_>>()) {
-        return skipped(name, &why);
+    let commands = script.concat();
+    let words: Vec<&str> = commands.split(|c: char| !c.is_ascii_alphanumeric() && c != '.').collect();
+    for program in PROGRAMS.into_iter().filter(|(_, program)| words.contains(program)) {
+        require(&[program]);
     }
-    if script.concat().contains(NAMESPACES)
-        && let Err(why) = run(Command::new(ISOLATED[0]).args(&ISOLATED[1..]).arg("true"))
-    {
-        return skipped(name, &why);
+    if commands.contains(NAMESPACES) {
+        require_root();
     }
     if !script.is_empty() {
-        let (succeeded, log) = sandbox.run(&format!("set -x\n{}", script.concat()));
+        let (succeeded, log) = sandbox.run(&format!("set -x\n{commands}"));
         assert!(succeeded, "{name}: a command failed or took too long:\n{log}");
     }
     for (line, settings) in blocks(&text, "toml") {
@@ -159,37 +158,37 @@ impl Sandbox {
     }
 }
 
-/// Defines one test per page, so that the pages run in parallel.
+/// Defines one test per page, so that the pages run in parallel. A page with a reason in parentheses is ignored by default.
 macro_rules! pages {
-    ($($test:ident $name:literal $number:literal)*) => {
+    ($($test:ident $name:literal $number:literal $(($needs:literal))?)*) => {
         const PAGES: &[&str] = &[$($name),*];
-        $(#[test] fn $test() { page($name, $number); })*
+        $(#[test] $(#[ignore = $needs])? fn $test() { page($name, $number); })*
     };
 }
 
 pages! {
     readme "README.md" 1
-    quick_start "docs/quick-start.md" 14
+    quick_start "docs/quick-start.md" 14 ("needs dig and python3")
     gossip "docs/gossip.md" 2
     agent "docs/agent.md" 3
     operations "docs/operations.md" 26
     settings "docs/settings.md" 4
     events "docs/events.md" 5
     handlers "docs/handlers.md" 21
-    queries "docs/queries.md" 17
+    queries "docs/queries.md" 17 ("needs curl")
     endpoint_state "docs/endpoint-state.md" 6
-    aggregates "docs/aggregates.md" 10
-    database "docs/database.md" 11
+    aggregates "docs/aggregates.md" 10 ("needs curl")
+    database "docs/database.md" 11 ("needs curl and jq")
     overlay "docs/overlay.md" 12
-    ring "docs/ring.md" 13
+    ring "docs/ring.md" 13 ("needs curl")
     watch "docs/watch.md" 20
-    load_balancer "docs/load-balancer.md" 22
-    services "docs/services.md" 23
-    containers "docs/containers.md" 27
-    consul "docs/consul.md" 28
-    dns "docs/dns.md" 24
-    http_api "docs/http-api.md" 7
-    access "docs/access.md" 25
+    load_balancer "docs/load-balancer.md" 22 ("needs curl, jq, nginx and python3")
+    services "docs/services.md" 23 ("needs dig, curl and python3")
+    containers "docs/containers.md" 27 ("needs root, haproxy, ip, curl and python3")
+    consul "docs/consul.md" 28 ("needs curl and jq")
+    dns "docs/dns.md" 24 ("needs dig")
+    http_api "docs/http-api.md" 7 ("needs curl")
+    access "docs/access.md" 25 ("needs curl and openssl")
     simulator "docs/simulator.md" 8
     sweeps "docs/sweeps.md" 15
     invariants "docs/invariants.md" 16

@@ -1,8 +1,8 @@
 //! Network partitions and address changes between two hosts, which are network namespaces joined by a veth pair.
 #![cfg(target_os = "linux")]
 
-use crate::debian::{have, run};
-use crate::machine::{Agent, Machine, count_alive, skipped, user_values};
+use crate::debian::{require, require_root, run};
+use crate::machine::{Agent, Machine, count_alive, user_values};
 use crate::state::wait_for_states;
 use std::process::Command;
 
@@ -14,8 +14,8 @@ fn ip(line: &str) -> Result<(), String> {
 pub(crate) struct Hosts(u32, u32);
 
 impl Hosts {
-    pub(crate) fn up(id: u32) -> Result<Hosts, String> {
-        have(&[("iproute2", "ip")])?;
+    fn up(id: u32) -> Result<Hosts, String> {
+        require(&[("iproute2", "ip")]);
         let hosts = Hosts(std::process::id(), id);
         let (one, two) = (hosts.name(1), hosts.name(2));
         ip(&format!("netns add {one}"))?;
@@ -66,14 +66,15 @@ impl Drop for Hosts {
     }
 }
 
-/// Creates the hosts. If that is not allowed, reports the test as skipped and returns `None`.
-pub(crate) fn hosts(id: u32) -> Option<Hosts> {
-    Hosts::up(id).inspect_err(|why| skipped("network namespaces", why)).ok()
+pub(crate) fn hosts(id: u32) -> Hosts {
+    require_root();
+    Hosts::up(id).expect("network namespaces")
 }
 
 #[test]
+#[ignore = "needs root"]
 fn sigterm_during_partition_exits_successfully_in_time() {
-    let Some(hosts) = hosts(1) else { return };
+    let hosts = hosts(1);
     let machine = Machine::new();
     // Control sockets are files, so the partition does not affect them.
     let _b = hosts.agent(&machine, 2, "b", 7946);
@@ -93,8 +94,9 @@ fn sigterm_during_partition_exits_successfully_in_time() {
 /// Nodes gossip about third parties as well as about themselves. The link between `a` and `c` is cut, and the heartbeats and
 /// state of `c` reach `a` through `b`.
 #[test]
+#[ignore = "needs root"]
 fn heartbeats_are_relayed_around_a_cut_link() {
-    let Some(hosts) = hosts(2) else { return };
+    let hosts = hosts(2);
     let machine = Machine::new();
     ip(&format!("-n {} addr add 10.79.0.3/24 dev eth0", hosts.name(2))).expect("another address");
     let both = ["--state-detector", "both"];
@@ -120,8 +122,9 @@ fn heartbeats_are_relayed_around_a_cut_link() {
 /// When a host's address changes (DHCP, another Wi-Fi network), a node bound to all interfaces advertises the new address. A node
 /// with `--advertise` keeps the configured one.
 #[test]
+#[ignore = "needs root"]
 fn node_bound_to_all_interfaces_follows_address_change() {
-    let Some(hosts) = hosts(3) else { return };
+    let hosts = hosts(3);
     let machine = Machine::new();
     let _b = hosts.agent(&machine, 2, "b", 7946);
     let _a = hosts.agent_at(&machine, 1, "a", "0.0.0.0:7946", &[]);
@@ -139,8 +142,9 @@ fn node_bound_to_all_interfaces_follows_address_change() {
 
 /// Both sides of a partition accept writes. After it heals, both have all of them, including the delete.
 #[test]
+#[ignore = "needs root"]
 fn a_key_that_is_deleted_during_a_partition_stays_deleted() {
-    let Some(hosts) = hosts(4) else { return };
+    let hosts = hosts(4);
     let machine = Machine::new();
     let _b = hosts.agent(&machine, 2, "b", 7946);
     let _a = hosts.agent(&machine, 1, "a", 7946);
@@ -164,8 +168,9 @@ fn a_key_that_is_deleted_during_a_partition_stays_deleted() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn each_side_of_a_partition_owns_all_keys_until_it_heals() {
-    let Some(hosts) = hosts(20) else { return };
+    let hosts = hosts(20);
     let machine = Machine::new();
     let _b = hosts.agent_at(&machine, 2, "b", "10.79.0.2:7946", &["--ring", "ready"]);
     let _a = hosts.agent_at(&machine, 1, "a", "10.79.0.1:7946", &["--ring", "ready"]);

@@ -1,7 +1,7 @@
 //! Access control: by peer credentials on the control socket, and by bind address over TCP.
 
-use crate::debian::run;
-use crate::machine::{Agent, Machine, assert_exit, assert_stderr, skipped, start_one};
+use crate::debian::{require_root, run};
+use crate::machine::{Agent, Machine, assert_exit, assert_stderr, start_one};
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::process::Command;
@@ -18,12 +18,11 @@ pub(crate) fn copy_binary(machine: &Machine) -> PathBuf {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn other_user_is_denied_even_if_socket_is_world_writable() {
+    require_root();
     let machine = Machine::new();
     let setpriv = ["setpriv", "--reuid", NOBODY, "--regid", NOBODY, "--clear-groups"];
-    if !Command::new(setpriv[0]).args(&setpriv[1..]).arg("true").status().is_ok_and(|s| s.success()) {
-        return skipped("another user", "this needs root and setpriv");
-    }
     let (_a, _) = machine.start("a", &[]);
     let socket = machine.0.join("bruit/a.sock");
     for (path, mode) in [(machine.0.clone(), 0o755), (machine.0.join("bruit"), 0o755), (socket.clone(), 0o666)] {
@@ -42,16 +41,15 @@ fn other_user_is_denied_even_if_socket_is_world_writable() {
 
 /// With `hidepid=2`, as set by systemd's `ProtectProc=invisible`, the agent cannot look up the groups of another user's process.
 #[test]
+#[ignore = "needs root"]
 fn member_of_socket_group_is_allowed_when_proc_is_hidden() {
+    require_root();
     const HIDDEN: &str = "mount -t proc -o hidepid=2 proc /proc && exec setpriv --reuid 1001 --regid 2000 --clear-groups \"$@\"";
     let hidden = |words: &[&str]| {
         let mut command = Command::new("unshare");
         command.args(["-m", "sh", "-c", HIDDEN, "sh"]).args(words);
         command
     };
-    if !hidden(&["true"]).output().is_ok_and(|out| out.status.success()) {
-        return skipped("a hidden /proc", "this needs root, unshare and setpriv");
-    }
     let machine = Machine::new();
     let (bruit, socket) = (copy_binary(&machine), machine.0.join("bruit/a.sock"));
     std::os::unix::fs::chown(&machine.0, Some(1001), Some(2000)).expect("the test runs as root");
@@ -72,7 +70,9 @@ fn member_of_socket_group_is_allowed_when_proc_is_hidden() {
 
 /// A user who cannot list the sockets or connect to one gets a permission error, not a report that no agent is running.
 #[test]
+#[ignore = "needs root"]
 fn permission_error_is_not_reported_as_missing_agent() {
+    require_root();
     let (machine, _a) = start_one(&[]);
     let (bruit, folder) = (copy_binary(&machine), machine.0.join("bruit"));
     let mode = |path: &PathBuf, mode| {
@@ -84,9 +84,6 @@ fn permission_error_is_not_reported_as_missing_agent() {
         command.args(["--reuid", NOBODY, "--regid", NOBODY, "--clear-groups"]).arg(&bruit).args(args);
         command.env("XDG_RUNTIME_DIR", &machine.0).env_remove("BRUIT_AGENT").output()
     };
-    if !run_as(&["version"]).is_ok_and(|out| out.status.success()) {
-        return skipped("another user", "this needs root and setpriv");
-    }
     for (folder_mode, action) in [(0o750, "look for agents in"), (0o755, "reach the agent at")] {
         mode(&folder, folder_mode);
         for args in [&["health"][..], &["health", "--agent", "a"]] {
@@ -113,7 +110,9 @@ fn tcp_is_read_only_unless_bound_to_loopback() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn member_of_socket_group_cannot_obtain_the_key() {
+    require_root();
     let machine = Machine::new();
     let bruit = copy_binary(&machine);
     let run_as_member = |args: &[&str]| {
@@ -122,9 +121,6 @@ fn member_of_socket_group_cannot_obtain_the_key() {
         command.env("XDG_RUNTIME_DIR", &machine.0).env_remove("BRUIT_AGENT").output()
     };
     std::fs::set_permissions(&machine.0, std::fs::Permissions::from_mode(0o777)).expect("the mode is changed");
-    if !run_as_member(&["version"]).is_ok_and(|out| out.status.success()) {
-        return skipped("another user", "this needs root and setpriv");
-    }
     let _a = machine.start("a", &["--key-file", &machine.key("cluster.key"), "--data-dir", &machine.path("data")]);
     let before = machine.json(&["keys", "ls"]);
     let out = run_as_member(&["keys", "rotate", "--out", &machine.path("new.key")]).expect("the command runs");
@@ -159,7 +155,9 @@ fn handler_socket_allows_only_its_scopes() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn validation_names_the_path_that_would_stop_the_agent() {
+    require_root();
     let machine = Machine::new();
     for socket in ["bruit/a.sock", "data", "data/kv", "sockets/"] {
         let settings = ["--data-dir", &machine.path("data"), "--handler-socket", &machine.path(socket)];
@@ -171,9 +169,6 @@ fn validation_names_the_path_that_would_stop_the_agent() {
         command.args(["--reuid", NOBODY, "--regid", NOBODY, "--clear-groups"]).arg(&bruit).args(args);
         command.env("XDG_RUNTIME_DIR", &machine.0).output()
     };
-    if !run_as_nobody(&["version"]).is_ok_and(|out| out.status.success()) {
-        return skipped("another user", "this needs root and setpriv");
-    }
     let data = machine.path("data");
     std::fs::create_dir(&data).expect("a directory");
     std::os::unix::fs::chown(&data, NOBODY.parse().ok(), None).expect("the test runs as root");

@@ -60,7 +60,7 @@ fn another_agent_sees_an_instance_fail_drain_and_go() {
     assert_eq!(listed.split_whitespace().skip(6).collect::<Vec<_>>(), ["web", "b", "127.0.0.1:8080", "passing", "v=2"]);
     assert_eq!(get(&machine, "/v1/services").1, r#"{"stale":false,"services":[{"name":"web","healthy":1,"instances":1}]}"#);
 
-    server.respond_with("HTTP/1.1 503 Busy\r\n\r\n");
+    server.respond_with("HTTP/1.1 503 Busy\r\nContent-Length: 0\r\n\r\n");
     wait_for(&machine, "web", "failing: HTTP 503");
     assert!(get(&machine, "/v1/services/web?healthy=true").1.contains(r#""instances":[]"#));
     assert!(get(&machine, "/metrics").1.contains("\nbruit_service_healthy_instances{service=\"web\"} 0\n"));

@@ -2,10 +2,11 @@
 
 #![cfg(target_os = "linux")]
 
+use crate::debian::require_root;
 use crate::http::get;
 use crate::kv::{wait_for_absence, wait_for_value};
 use crate::kv_faults::Disk;
-use crate::machine::{Agent, Machine, assert_exit, assert_stderr, skipped, text};
+use crate::machine::{Agent, Machine, assert_exit, assert_stderr, text};
 use crate::wait::until;
 use std::fs::{self, File};
 use std::io::Write;
@@ -20,9 +21,10 @@ fn rows(machine: &Machine, keys: usize, size: usize) -> String {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn deleting_some_keys_frees_a_disk_without_one_free_byte() {
     let machine = Machine::new();
-    let Some(disk) = Disk::mount(&machine) else { return };
+    let disk = Disk::mount(&machine);
     let args = ["--data-dir", &format!("{}/data", disk.0)];
     let (agent, _) = machine.start("a", &args);
     let value = "x".repeat(100_000);
@@ -96,7 +98,9 @@ fn a_limit_that_no_machine_can_hold_is_reported() {
 
 /// The limit is a fixture that is mounted over `/proc/meminfo`, for this agent only.
 #[test]
+#[ignore = "needs root"]
 fn writes_are_refused_before_memory_runs_out() {
+    require_root();
     let machine = Machine::new();
     let meminfo = machine.write("meminfo", "MemTotal: 65536 kB\nMemAvailable: 65536 kB\n");
     let confined = |program: &[&str]| {
@@ -105,9 +109,6 @@ fn writes_are_refused_before_memory_runs_out() {
         command.env("XDG_RUNTIME_DIR", &machine.0);
         command
     };
-    if !confined(&["true"]).output().is_ok_and(|out| out.status.success()) {
-        return skipped("a memory limit", "this needs a mount namespace");
-    }
     let _agent = Agent::spawn(&mut confined(&[env!("CARGO_BIN_EXE_bruit"), "agent", "--node", "a", "--bind", "127.0.0.1:0"]));
     assert_exit(&machine.bruit(&["kv", "import", &rows(&machine, 1_500, 20_000)]), 7);
     let bytes = machine.json(&["kv", "status"])["bytes"].as_u64().unwrap();

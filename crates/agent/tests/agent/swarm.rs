@@ -24,13 +24,13 @@ fn short_campaign_passes() {
 }
 
 #[test]
-#[ignore = "part of the full campaign"]
+#[ignore = "a long campaign"]
 fn full_campaign_passes() {
     bruit(&["lab", "check", "--seeds", "240", "--seed", "1"]);
 }
 
 #[test]
-#[ignore = "part of the full campaign"]
+#[ignore = "a long campaign"]
 fn partial_membership_and_ring_campaigns_pass() {
     bruit(&["lab", "check", "--seeds", "8", "--partial"]);
     bruit(&["lab", "check", "--seeds", "12", "--ring"]);
@@ -38,7 +38,7 @@ fn partial_membership_and_ring_campaigns_pass() {
 
 /// Each of these seeds once exposed a bug.
 #[test]
-#[ignore = "part of the full campaign"]
+#[ignore = "a long campaign"]
 fn regression_seeds_pass() {
     let seeds = "1293 10316 10947 12151 12184 12437 12908 14200 14285 12105753 13010432 13117679 13216190 13219705 363173077 \
                  363173635 363175141 363175170 4144530319";
@@ -82,7 +82,7 @@ fn a_donor_that_is_lost_or_behind_breaks_no_invariant() {
 }
 
 #[test]
-#[ignore = "part of the full campaign"]
+#[ignore = "a long campaign"]
 #[cfg(feature = "mutants")]
 fn every_mutant_is_caught() {
     bruit(&["lab", "check", "--mutants"]);

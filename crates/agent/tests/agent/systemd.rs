@@ -1,8 +1,8 @@
 //! systemd integration: `sd_notify` messages and the unit file.
 
-use crate::debian::have;
+use crate::debian::require;
 use crate::house::repository::root;
-use crate::machine::{Agent, Machine, assert_exit, skipped};
+use crate::machine::{Agent, Machine, assert_exit};
 use crate::wait::TIMEOUT;
 use std::os::unix::net::UnixDatagram;
 use std::process::Command;
@@ -148,10 +148,9 @@ fn the_drop_in_for_resolved_clears_other_global_servers() {
 }
 
 #[test]
+#[ignore = "needs systemd-analyze"]
 fn units_pass_systemd_analyze() {
-    if let Err(why) = have(&[("systemd", "systemd-analyze")]) {
-        return skipped("systemd-analyze verify", &why);
-    }
+    require(&[("systemd", "systemd-analyze")]);
     let machine = Machine::new();
     let paths = [(UNIT, "bruit.service"), (HANDLER_UNIT, "bruit-handle@deploy.service")].map(|(unit, name)| {
         let text = std::fs::read_to_string(unit).expect("the unit");

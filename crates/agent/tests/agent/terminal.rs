@@ -1,7 +1,6 @@
 //! Use of colour and drawing on terminals.
 
-use crate::debian::have;
-use crate::machine::{Machine, assert_exit, skipped, text};
+use crate::machine::{Machine, assert_exit, text};
 use std::io::{BufRead, BufReader, Read};
 use std::process::{Child, Command, Stdio};
 
@@ -18,9 +17,6 @@ fn on_terminal(machine: &Machine, words: &str, (term, no_color): (&str, &str)) -
 
 #[test]
 fn log_colour_respects_term_and_no_color() {
-    if let Err(why) = have(&[("bsdutils", "script")]) {
-        return skipped("a terminal", &why);
-    }
     for (environment, coloured) in [(("xterm", ""), true), (("xterm", "1"), false), (("dumb", ""), false)] {
         let machine = Machine::new();
         let mut child = on_terminal(&machine, "agent --node a --bind 127.0.0.1:0", environment);
@@ -38,9 +34,6 @@ fn log_colour_respects_term_and_no_color() {
 
 #[test]
 fn the_demo_draws_nothing_on_a_dumb_terminal() {
-    if let Err(why) = have(&[("bsdutils", "script")]) {
-        return skipped("a terminal", &why);
-    }
     let machine = Machine::new();
     let mut child = on_terminal(&machine, "demo --nodes 3", ("dumb", ""));
     let mut first = [0; 4096];

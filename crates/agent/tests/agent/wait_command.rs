@@ -1,7 +1,6 @@
 //! `bruit wait`: its conditions, its timeout, and which errors end it.
 
-use crate::debian::have;
-use crate::machine::{Machine, assert_exit, skipped, start_one, text};
+use crate::machine::{Machine, assert_exit, start_one, text};
 use crate::{share, wait};
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Read, Write};
@@ -210,9 +209,6 @@ fn permanent_errors_fail_with_their_usual_exit_code() {
 
 #[test]
 fn progress_is_shown_on_a_terminal() {
-    if let Err(why) = have(&[("bsdutils", "script")]) {
-        return skipped("a terminal", &why);
-    }
     let machine = Machine::new();
     let line = format!("stty cols 200; {} wait --agent a --timeout {}s", env!("CARGO_BIN_EXE_bruit"), wait::TIMEOUT.as_secs());
     let mut command = Command::new("script");

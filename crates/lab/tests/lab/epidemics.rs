@@ -8,6 +8,7 @@ use bruit_lab::paper::{beat_demers, rounds};
 use bruit_rumor::{Config, Exchange, Stop};
 
 #[test]
+#[ignore = "a long campaign"]
 fn demers_tables_are_reproduced() {
     for table in [Table::One, Table::Two, Table::Three] {
         let paper = demers::paper(table, Rules::default(), 0.02, &runner(2));

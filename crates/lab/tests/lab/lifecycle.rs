@@ -88,6 +88,7 @@ fn two_founders_are_enumerated_up_to_symmetry() {
 }
 
 #[test]
+#[ignore = "a long campaign"]
 fn covering_arrays_have_their_strength() {
     assert_covers(&covering(2, 2), 2, &every_scenario_of_two());
     // There are 30 million scenarios with three founders. These have every three founders, and the other factors in turn.

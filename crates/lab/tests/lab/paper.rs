@@ -138,6 +138,7 @@ mod lifeguard {
     use bruit_lab::paper::lifeguard::*;
 
     #[test]
+    #[ignore = "a long campaign"]
     fn false_positives_of_each_variant_match_the_paper() {
         assert_holds(&paper(&Size::QUICK, &runner(2)));
     }
@@ -351,6 +352,7 @@ mod swim_false_positives {
     use bruit_lab::paper::swim_false_positives::*;
 
     #[test]
+    #[ignore = "a long campaign"]
     fn false_positives_match_the_formula_not_the_published_table() {
         assert_holds(&paper(0.2, &runner(2)));
     }

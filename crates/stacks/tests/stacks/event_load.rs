@@ -102,6 +102,7 @@ impl Cluster {
 
 /// Without batching, an event takes 25 kB in 224 datagrams. The windows are full during the measurement.
 #[test]
+#[ignore = "a benchmark"]
 fn batching_halves_the_bytes_per_event() {
     let mut cluster = Cluster::new(64, MaxRate::DEFAULT);
     cluster.load(64, 1, 4_200);
@@ -128,6 +129,7 @@ fn lone_event_after_a_load_is_relayed_at_once() {
 
 /// At the highest default rate, an event must be repaired within two seconds.
 #[test]
+#[ignore = "a benchmark"]
 fn no_event_is_missed_under_load_and_packet_loss() {
     let mut cluster = Cluster::new(64, MaxRate::DEFAULT);
     cluster.set_loss(5);
@@ -159,6 +161,7 @@ fn accepted_events_survive_a_crash_of_their_origin() {
 }
 
 #[test]
+#[ignore = "a benchmark"]
 fn raised_rate_is_sustained_despite_a_pause() {
     let mut cluster = Cluster::new(5, rate(20_000));
     cluster.load(5, 20, 2_200);
@@ -168,6 +171,7 @@ fn raised_rate_is_sustained_despite_a_pause() {
 }
 
 #[test]
+#[ignore = "a benchmark"]
 fn raised_rate_is_sustained_despite_packet_loss() {
     let mut cluster = Cluster::new(5, rate(20_000));
     cluster.load(5, 20, 2_200);

@@ -1,6 +1,7 @@
 //! Certificate chains with intermediates.
 
-use super::{Site, assert_contains, finish, lacks_curl};
+use super::{Site, assert_contains, finish};
+use crate::debian::require;
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, date_time_ymd};
 
 /// Returns the certificate of a CA that expires at the start of `year`, and its issuer.
@@ -30,10 +31,9 @@ fn expired_intermediates_cause_warnings() {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn intermediate_is_served_without_a_newline_before_it_and_counts_for_the_expiry() {
-    if lacks_curl() {
-        return;
-    }
+    require(&[("curl", "curl")]);
     let mut site = Site::new(&[("viewer", "read")]);
     let (certificate, issuer) = intermediate("issuer", 2100, &site.ca);
     site.ca = issuer;

@@ -1,6 +1,7 @@
 //! TLS, tokens and scopes on `--consul`.
 
-use super::{Site, assert_contains, finish, lacks_curl};
+use super::{Site, assert_contains, finish};
+use crate::debian::require;
 use bruit_api::access::Scope;
 use std::process::Command;
 
@@ -10,10 +11,9 @@ fn serve_consul(site: &Site) {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn every_route_with_every_scope() {
-    if lacks_curl() {
-        return;
-    }
+    require(&[("curl", "curl")]);
     let scopes: Vec<String> = Scope::ALL.iter().map(ToString::to_string).chain(["write:kv:app/".into()]).collect();
     let name = |scope: &str| scope.replace([':', '/'], "-");
     let site = Site::new(&[]);
@@ -40,10 +40,9 @@ fn every_route_with_every_scope() {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn a_token_is_taken_from_every_place_and_never_logged() {
-    if lacks_curl() {
-        return;
-    }
+    require(&[("curl", "curl")]);
     let site = Site::new(&[("app", "write:kv:app/")]);
     serve_consul(&site);
     let agent = site.start();

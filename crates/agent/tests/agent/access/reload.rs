@@ -1,6 +1,7 @@
 //! Reloads that change the tokens or the certificate.
 
-use super::{Site, assert_contains, finish, lacks_curl};
+use super::{Site, assert_contains, finish};
+use crate::debian::require;
 use crate::handle::Process;
 use crate::wait::{TIMEOUT, until};
 use std::io::{Read, Write};
@@ -122,10 +123,9 @@ fn first_token_closes_open_connections_and_removing_the_last_keeps_them_closed()
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn reload_rereads_the_certificate_and_keeps_the_old_one_if_it_is_bad() {
-    if lacks_curl() {
-        return;
-    }
+    require(&[("curl", "curl")]);
     let site = Site::new(&[("viewer", "read")]);
     let _agent = site.start();
     let assert_serves = |year: &str, expiry: &str| {
@@ -164,10 +164,9 @@ fn reload_rereads_the_certificate_and_keeps_the_old_one_if_it_is_bad() {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn expired_certificate_stops_neither_a_start_nor_a_revocation() {
-    if lacks_curl() {
-        return;
-    }
+    require(&[("curl", "curl")]);
     let site = Site::new(&[("kept", "read"), ("revoked", "read")]);
     site.issue(2001);
     assert_contains(&site.run("config validate -c bruit.toml", 0), "warning: the certificate expired at 2001-01-01");

@@ -1,6 +1,7 @@
 //! What each scope allows, tested with curl over TLS.
 
-use super::{Site, assert_contains, finish, lacks_curl};
+use super::{Site, assert_contains, finish};
+use crate::debian::require;
 use bruit_api::access::Scope;
 use serde_json::Value;
 
@@ -38,10 +39,9 @@ fn requests() -> (Vec<String>, Vec<Option<String>>) {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn every_route_with_every_scope() {
-    if lacks_curl() {
-        return;
-    }
+    require(&[("curl", "curl")]);
     let scopes: Vec<String> = Scope::ALL.iter().map(ToString::to_string).chain(["write:kv:app/".into()]).collect();
     let name = |scope: &str| scope.replace([':', '/'], "-");
     let site = Site::new(&[]);
@@ -72,10 +72,9 @@ fn every_route_with_every_scope() {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn prefix_holds_on_every_path_that_writes() {
-    if lacks_curl() {
-        return;
-    }
+    require(&[("curl", "curl")]);
     let site = Site::new(&[("app", "write:kv:app/,write:kv:state/app/,write:state")]);
     let _agent = site.start();
     for line in ["kv put secret 1", "kv put apple 1", "kv put app/old 1", "state set other/key 1"] {
@@ -119,10 +118,9 @@ fn prefix_holds_on_every_path_that_writes() {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn probes_and_packets_are_reduced_to_what_the_caller_may_see() {
-    if lacks_curl() {
-        return;
-    }
+    require(&[("curl", "curl")]);
     let site = Site::new(&[("viewer", "read"), ("root", "admin")]);
     let seed = crate::share::address();
     let _agent =

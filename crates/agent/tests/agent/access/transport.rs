@@ -1,7 +1,7 @@
 //! Handshakes, and plaintext where TLS is needed.
 
 use super::{Site, assert_contains, finish};
-use crate::debian::{have, run, skipped};
+use crate::debian::require;
 use crate::machine::Agent;
 use crate::wait::TIMEOUT;
 use std::io::{Read, Write};
@@ -41,12 +41,9 @@ fn stalled_handshakes_are_evicted_or_time_out_and_block_nobody() {
 
 /// Runs in a network namespace, in which 192.0.2.1 is a local address that is not loopback.
 #[test]
+#[ignore = "needs curl and ip"]
 fn token_crosses_the_network_only_with_tls() {
-    let available =
-        have(&[("curl", "curl"), ("iproute2", "ip")]).and_then(|()| run(Command::new("unshare").args(["-rn", "true"])));
-    if let Err(why) = available {
-        return skipped("tokens beyond loopback", &why);
-    }
+    require(&[("curl", "curl"), ("iproute2", "ip")]);
     let site = Site::new(&[("app", "read,write")]);
     site.write("plain.toml", site.read("bruit.toml").replace("tls_", "# tls_"));
     let script = r#"

@@ -1,7 +1,7 @@
 //! Compares the TLS client's verdicts with those of curl, on chains that `openssl` makes and serves.
 
 use super::openssl::{Certificate, Dates, Server};
-use crate::debian::{have, skipped};
+use crate::debian::require;
 use crate::machine::{Machine, assert_stderr};
 use bruit_tls::{Refusal, Verifier};
 use std::net::TcpStream;
@@ -38,6 +38,7 @@ const WRONG_USAGE: Verdict = Refused("is not meant for a server");
 type Row<'a> = (&'a [Certificate], usize, Verdict);
 
 #[test]
+#[ignore = "needs curl and openssl"]
 fn self_signed_certificates() {
     compare(&[
         (&[LEAF], 0, Accepted),
@@ -64,6 +65,7 @@ fn self_signed_certificates() {
 }
 
 #[test]
+#[ignore = "needs curl and openssl"]
 fn keys_and_signatures_of_a_ca() {
     let signed = |digest| Certificate { digest, ..LEAF };
     let ca = |key| Certificate { key, ..CA };
@@ -91,6 +93,7 @@ fn keys_and_signatures_of_a_ca() {
 }
 
 #[test]
+#[ignore = "needs curl and openssl"]
 fn dates_at_each_level() {
     let old_leaf = Certificate { dates: Dates::Past, ..LEAF };
     let old_ca = Certificate { dates: Dates::Past, ..CA };
@@ -111,6 +114,7 @@ fn dates_at_each_level() {
 }
 
 #[test]
+#[ignore = "needs curl and openssl"]
 fn what_an_issuer_may_sign() {
     let with = Certificate::with;
     let constrained = Refused("violates a constraint of its issuer");
@@ -136,9 +140,7 @@ fn what_an_issuer_may_sign() {
 }
 
 fn compare(rows: &[Row<'_>]) {
-    if lacks_tools() {
-        return;
-    }
+    require(&[("curl", "curl"), ("openssl", "openssl")]);
     for (chain, trusted, verdict) in rows {
         let machine = Machine::new();
         Certificate::issue_chain(&machine, chain);
@@ -156,10 +158,9 @@ fn compare(rows: &[Row<'_>]) {
 
 /// Each of these has a valid path, which OpenSSL does not find because it never backtracks.
 #[test]
+#[ignore = "needs curl and openssl"]
 fn several_versions_of_one_issuer() {
-    if lacks_tools() {
-        return;
-    }
+    require(&[("curl", "curl"), ("openssl", "openssl")]);
     let machine = Machine::new();
     let leaf = Certificate::with("subjectAltName=DNS:localhost\nauthorityKeyIdentifier=keyid,issuer:always");
     Certificate::issue_chain(&machine, &[LEAF, CA, CA]);
@@ -186,10 +187,6 @@ fn several_versions_of_one_issuer() {
     leaf.sign(&machine, 0, 1);
     check(&[&renewed], &[&root], Accepted);
     check(&[&current], &[&root], Refused("is not trusted"));
-}
-
-fn lacks_tools() -> bool {
-    have(&[("curl", "curl"), ("openssl", "openssl")]).inspect_err(|why| skipped("the comparison with curl", why)).is_err()
 }
 
 /// Serves the machine's chain, and connects without verification, with it, with curl and with the command.

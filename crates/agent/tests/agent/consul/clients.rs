@@ -1,7 +1,7 @@
 //! Real clients, with the configurations of `docs/consul.md`, follow a service through changes and faults.
 
 use super::Api;
-use crate::debian::{have, may_install, run, skipped};
+use crate::debian::{assert_may_install, require, run};
 use crate::machine::{Agent, Machine, assert_exit};
 use crate::pages::blocks;
 use crate::wait::{Deadline, SetOnDrop, poll};
@@ -28,28 +28,28 @@ struct Programs {
 }
 
 impl Programs {
-    fn install() -> Result<Programs, String> {
+    fn install() -> Programs {
         let folder = Path::new(env!("CARGO_TARGET_TMPDIR"));
         let consul_template = folder.join("consul-template");
         if !consul_template.exists() {
-            may_install("consul-template")?;
-            run(Command::new(conda::program("go")?).args(["install", CONSUL_TEMPLATE]).env("GOBIN", folder)).unwrap();
+            assert_may_install("consul-template");
+            run(Command::new(conda::program("go")).args(["install", CONSUL_TEMPLATE]).env("GOBIN", folder)).unwrap();
         }
         let python_path = folder.join("py-consul");
         if !python_path.join("consul").exists() {
-            may_install("py-consul")?;
-            have(&[("python3-pip", "pip3")])?;
+            assert_may_install("py-consul");
+            require(&[("python3-pip", "pip3")]);
             run(Command::new("pip3").args(["install", "--quiet", PY_CONSUL, "--target"]).arg(&python_path)).unwrap();
         }
         // Debian's Prometheus lacks the discovery through Consul.
-        let prometheus = conda::install("prometheus")?;
-        Ok(Programs {
-            consul: conda::program("consul")?,
-            traefik: conda::program("traefik")?,
+        let prometheus = conda::install("prometheus");
+        Programs {
+            consul: conda::program("consul"),
+            traefik: conda::program("traefik"),
             prometheus,
             consul_template,
             python_path,
-        })
+        }
     }
 }
 
@@ -137,9 +137,9 @@ impl<'a> Clients<'a> {
 }
 
 #[test]
-#[ignore = "installs five programs and takes minutes; .ci/run runs it"]
+#[ignore = "needs five clients of Consul"]
 fn real_clients_follow_a_service_and_never_see_it_empty() {
-    let Ok(programs) = Programs::install().inspect_err(|why| skipped("Consul's clients", why)) else { return };
+    let programs = Programs::install();
     let machine = Machine::new();
     let [a, b, c] = [(); 3].map(|()| Api::new());
     let (_b, seed) = b.start(&machine, "b", &[]);

@@ -1,7 +1,7 @@
 //! Sends the same HTTP requests and DNS queries to real Consul and to bruit. `docs/consul.md` and `docs/dns.md` list what differs.
 
 use super::{Api, Response};
-use crate::debian::{have, skipped};
+use crate::debian::require;
 use crate::dns::dig;
 use crate::machine::{Agent, Machine};
 use crate::wait::{poll, until};
@@ -19,8 +19,8 @@ struct Pair {
 }
 
 impl Pair {
-    fn start() -> Result<Pair, String> {
-        let program = conda::program("consul")?;
+    fn start() -> Pair {
+        let program = conda::program("consul");
         let machine = Machine::new();
         let [http, gossip, rpc] = [(); 3].map(|()| share::port());
         let apis = [Api(format!("127.0.0.1:{http}")), Api::new()];
@@ -56,7 +56,7 @@ impl Pair {
         ] {
             pair.assert_same(&format!("PUT /v1/agent/service/register {service}"));
         }
-        Ok(pair)
+        pair
     }
 
     /// Compares the responses. A read is repeated, because Consul's agent updates its catalog in the background.
@@ -140,8 +140,9 @@ fn remove_differences(value: &mut Value) {
 }
 
 #[test]
+#[ignore = "needs consul"]
 fn http_responses_are_those_of_consul() {
-    let Ok(pair) = Pair::start().inspect_err(|why| skipped("the comparison with Consul", why)) else { return };
+    let pair = Pair::start();
     let reads = "catalog/datacenters catalog/nodes catalog/nodes?node-meta=role:db catalog/node/n1 catalog/node/none catalog/services \
                  catalog/services?node-meta=role:db catalog/service/web catalog/service/WEB?tag=Canary&tag=a=1 catalog/service/none \
                  health/service/web health/service/web?passing health/service/web?passing=0&dc=dc1&stale health/service/web?tag=a \
@@ -212,9 +213,10 @@ fn http_responses_are_those_of_consul() {
 }
 
 #[test]
+#[ignore = "needs dig and consul"]
 fn dns_answers_are_those_of_consul() {
-    let started = have(&[("bind9-dnsutils", "dig")]).and_then(|()| Pair::start());
-    let Ok(pair) = started.inspect_err(|why| skipped("the comparison with Consul", why)) else { return };
+    require(&[("bind9-dnsutils", "dig")]);
+    let pair = Pair::start();
     let names = "web.service web.service.dc1 WEB.Service canary.web.service canary.web.service.dc1 v1.2.web.service a=1.web.service \
                  _web._tcp.service _web._tcp.service.dc1 _web._canary.service my_db.service \
                  none.service a.web.service _web._udp.service n1.node n1.node.dc1";

@@ -114,13 +114,11 @@ fn a_silent_seed_is_overridden_for_a_new_cluster() {
 
 #[cfg(target_os = "linux")]
 #[test]
+#[ignore = "needs root"]
 fn a_seed_whose_lookup_fails_is_removed_from_the_settings() {
     let cluster = Cluster::new("");
     let address = std::net::Ipv4Addr::new(127, 84, (std::process::id() % 250) as u8, 1);
-    let dns = match crate::name_server::NameServer::start(&cluster.machine, address) {
-        Ok(dns) => dns,
-        Err(why) => return crate::machine::skipped("a failing lookup", &why),
-    };
+    let dns = crate::name_server::NameServer::start(&cluster.machine, address);
     let watches = Watches::start(&cluster);
     let mut command = cluster.machine.command(&[]);
     command.args(cluster.arguments("a", &[])).args(["--join", "seed.example.test.:7946"]);

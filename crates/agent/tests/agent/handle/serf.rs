@@ -1,8 +1,8 @@
 //! One script under real Serf and under bruit.
 
 use super::{Process, read};
-use crate::debian::{have, run};
-use crate::machine::{Machine, assert_exit, skipped};
+use crate::debian::{require, run};
+use crate::machine::{Machine, assert_exit};
 use crate::{share, wait};
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -111,10 +111,9 @@ impl System for Bruit<'_> {
 }
 
 #[test]
+#[ignore = "needs serf"]
 fn script_sees_the_same_variables_and_input_as_under_serf() {
-    if let Err(why) = have(&[("serf", "serf")]) {
-        return skipped("a handler under Serf", &why);
-    }
+    require(&[("serf", "serf")]);
     let machine = Machine::new();
     machine.write("script", SCRIPT);
     let serf = Serf { machine: &machine, addresses: [(); 2].map(|()| (share::address(), share::address())) };

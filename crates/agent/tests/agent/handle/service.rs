@@ -1,7 +1,8 @@
 //! The systemd template for handlers.
 
 use super::{Process, send};
-use crate::machine::{Machine, assert_exit, skipped};
+use crate::debian::require_root;
+use crate::machine::{Machine, assert_exit};
 use crate::permissions::copy_binary;
 use crate::systemd::HANDLER_UNIT;
 use std::fs;
@@ -13,7 +14,9 @@ const HANDLERS: u32 = 2002;
 
 /// Runs the unit's command as systemd would: as another user, with the group of the handlers' socket as a supplementary group.
 #[test]
+#[ignore = "needs root"]
 fn unit_reaches_the_socket_but_not_the_key() {
+    require_root();
     let machine = Machine::new();
     let unit = fs::read_to_string(HANDLER_UNIT).unwrap().replace("%i", "web").replace("%S", &machine.path("state"));
     let unit = unit.replace("/etc/bruit", &machine.path("")).replace("/run/bruit-handlers", &machine.path("handler-socket"));
@@ -30,9 +33,6 @@ fn unit_reaches_the_socket_but_not_the_key() {
         command.env("XDG_RUNTIME_DIR", &machine.0).env(variable, socket);
         command
     };
-    if !as_user().arg("true").output().is_ok_and(|out| out.status.success()) {
-        return skipped("the handler unit", "this needs root and setpriv");
-    }
     let state = machine.0.join("state").join(value("StateDirectory").unwrap());
     fs::create_dir_all(&state).unwrap();
     chown(&state, Some(1002), Some(1002)).unwrap();

@@ -1,7 +1,7 @@
 //! Lints the repository's shell scripts.
 
 use super::repository::root;
-use crate::debian::{have, skipped};
+use crate::debian::require;
 use crate::machine::assert_exit;
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
@@ -23,10 +23,9 @@ fn scripts(folder: &Path) -> Vec<PathBuf> {
 }
 
 #[test]
+#[ignore = "needs shellcheck"]
 fn shell_scripts_pass_shellcheck() {
-    if let Err(why) = have(&[("shellcheck", "shellcheck")]) {
-        return skipped("shellcheck", &why);
-    }
+    require(&[("shellcheck", "shellcheck")]);
     let scripts = scripts(&root());
     assert!(scripts.contains(&root().join(".ci/run")), "{scripts:?}");
     assert_exit(&Command::new("shellcheck").args(scripts).output().expect("shellcheck runs"), 0);

@@ -1,11 +1,10 @@
 //! `bruit observe` against real Cassandra nodes, each in a network namespace.
 //!
-//! `BRUIT_TEST_CASSANDRA=4.1.10` selects another release.
+//! `BRUIT_TEST_CASSANDRA=4.1.10` selects another release. The test with TLS needs 5.0 or later.
 #![cfg(target_os = "linux")]
 
 mod node;
 
-use crate::debian::skipped;
 use crate::machine::{Follower, assert_exit, assert_stderr};
 use crate::namespaces::{Network, network};
 use crate::wait::{Deadline, poll};
@@ -21,9 +20,8 @@ const SECOND: &str = "10.77.0.2:7000";
 /// The address of the third host, on which the command runs.
 const OBSERVER: &str = "10.77.0.3";
 
-fn set_up(tag: &str) -> Option<(Network, PathBuf)> {
-    let network = network(tag, 3, None)?;
-    Some((network, node::jars().inspect_err(|why| skipped("Cassandra", why)).ok()?))
+fn set_up(tag: &str) -> (Network, PathBuf) {
+    (network(tag, 3, None), node::jars())
 }
 
 /// Returns the warnings that name our address, or that come from a thread that handles connections or gossip and are not about
@@ -105,9 +103,9 @@ fn assert_replied_with(node: &Node, properties: &str) {
 }
 
 #[test]
-#[ignore = "Cassandra starts too slowly beside other tests, so .ci/run has a step for it"]
+#[ignore = "needs root and Cassandra"]
 fn views_match_nodetool_through_a_partition_and_a_kill() {
-    let Some((network, jars)) = set_up("cass") else { return };
+    let (network, jars) = set_up("cass");
     let [first, second] = start_two_nodes(&network, &jars);
     let both = [&format!("cassandra://{FIRST},{SECOND}"), "--cluster", CLUSTER];
 
@@ -164,12 +162,10 @@ fn certificate(dir: &Path, name: &str) -> [String; 2] {
 }
 
 #[test]
-#[ignore = "Cassandra starts too slowly beside other tests, so .ci/run has a step for it"]
+#[ignore = "needs root and Cassandra"]
 fn an_encrypted_node_is_observed_through_its_yaml_and_mistakes_are_explained() {
-    if release().starts_with("4.") {
-        return skipped("Cassandra with TLS", "the test uses the PEM settings of Cassandra 5");
-    }
-    let Some((network, jars)) = set_up("ctls") else { return };
+    assert!(!release().starts_with("4."), "this test uses the PEM settings of Cassandra 5");
+    let (network, jars) = set_up("ctls");
     let dir = tempfile::tempdir().unwrap();
     let ([ca, trusted], [_, untrusted]) = (certificate(dir.path(), "trusted"), certificate(dir.path(), "untrusted"));
     let settings = format!(

@@ -1,7 +1,7 @@
 //! The output, exit codes and metrics of `bruit observe`, against mock Cassandra nodes.
 
-use crate::debian::{have, run};
-use crate::machine::{Agent, Machine, assert_exit, assert_stderr, skipped, text};
+use crate::debian::{require, run};
+use crate::machine::{Agent, Machine, assert_exit, assert_stderr, text};
 use crate::{share, wait};
 use bruit_interop::cassandra::fixture;
 use serde_json::Value;
@@ -89,10 +89,9 @@ fn unreachable_nodes_exit_3_and_misplaced_options_exit_2() {
 }
 
 #[test]
+#[ignore = "needs curl and promtool"]
 fn the_last_view_stays_in_the_metrics_when_no_node_answers() {
-    if let Err(why) = have(&[("curl", "curl"), ("prometheus", "promtool")]) {
-        return skipped("the metrics of observe", &why);
-    }
+    require(&[("curl", "curl"), ("prometheus", "promtool")]);
     let (machine, node, metrics) = (Machine::new(), MockNode::start(2), share::address());
     let (address, log, page) = (node.address.clone(), machine.path("log"), machine.path("metrics"));
     let mut command = observe(&machine, &[&address], &["--metrics", &metrics]);

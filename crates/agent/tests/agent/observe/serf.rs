@@ -2,7 +2,7 @@
 
 mod peer;
 
-use crate::debian::{have, skipped};
+use crate::debian::require;
 use crate::machine::{Agent, Machine, assert_exit, text};
 use crate::wait::{self, Deadline};
 use peer::Peer;
@@ -12,10 +12,7 @@ use std::fs;
 /// Keys of 16, 24 and 32 bytes.
 const KEYS: [&str; 3] =
     ["AAECAwQFBgcICQoLDA0ODw==", "AAECAwQFBgcICQoLDA0ODxAREhMUFRYX", "AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8="];
-
-fn have_serf() -> bool {
-    have(&[("serf", "serf")]).inspect_err(|why| skipped("a test against Serf", why)).is_ok()
-}
+const SERF: (&str, &str) = ("serf", "serf");
 
 /// Returns the view of the one node at `target`.
 #[track_caller]
@@ -111,25 +108,24 @@ fn follow_serf(machine: &Machine, serf_args: &[&str], our_args: &[&str]) {
 }
 
 #[test]
+#[ignore = "needs serf"]
 fn view_agrees_with_plain_serf() {
-    if have_serf() {
-        follow_serf(&Machine::new(), &["-disable-compression"], &[]);
-    }
+    require(&[SERF]);
+    follow_serf(&Machine::new(), &["-disable-compression"], &[]);
 }
 
 #[test]
+#[ignore = "needs serf"]
 fn view_agrees_with_encrypted_serf() {
-    if have_serf() {
-        let machine = Machine::new();
-        follow_serf(&machine, &["-encrypt", KEYS[1]], &["--key-file", &machine.write("key", KEYS[1])]);
-    }
+    require(&[SERF]);
+    let machine = Machine::new();
+    follow_serf(&machine, &["-encrypt", KEYS[1]], &["--key-file", &machine.write("key", KEYS[1])]);
 }
 
 #[test]
+#[ignore = "needs serf"]
 fn departed_members_are_listed_after_memberlist_has_dropped_them() {
-    if !have_serf() {
-        return;
-    }
+    require(&[SERF]);
     let machine = Machine::new();
     let a = Peer::serf(&machine, "a", &[]);
     let [b, c] = ["b", "c"].map(|name| Peer::serf(&machine, name, &["-join", &a.address]));
@@ -147,8 +143,9 @@ fn departed_members_are_listed_after_memberlist_has_dropped_them() {
 }
 
 #[test]
+#[ignore = "needs consul"]
 fn view_agrees_with_consul() {
-    let Ok(consul) = crate::conda::program("consul").inspect_err(|why| skipped("a test against Consul", why)) else { return };
+    let consul = crate::conda::program("consul");
     let machine = Machine::new();
     let server = Peer::consul(&machine, &consul, "a", &["-encrypt", KEYS[2], "-server", "-bootstrap"]);
     let keyring = machine.path("a/serf/local.keyring");
@@ -167,10 +164,9 @@ fn view_agrees_with_consul() {
 }
 
 #[test]
+#[ignore = "needs serf"]
 fn wrong_key_or_label_stops_the_command_after_one_logged_error() {
-    if !have_serf() {
-        return;
-    }
+    require(&[SERF]);
     let machine = Machine::new();
     let (plain, encrypted) = (Peer::serf(&machine, "plain", &[]), Peer::serf(&machine, "encrypted", &["-encrypt", KEYS[0]]));
     let (right, wrong) = (machine.write("right", KEYS[0]), machine.write("wrong", KEYS[1..].join("\n")));
@@ -197,10 +193,9 @@ fn wrong_key_or_label_stops_the_command_after_one_logged_error() {
 }
 
 #[test]
+#[ignore = "needs serf"]
 fn a_running_observer_follows_a_key_rotation_through_its_key_file() {
-    if !have_serf() {
-        return;
-    }
+    require(&[SERF]);
     let machine = Machine::new();
     let (keyring, log) = (machine.write("keyring", json!([KEYS[0]]).to_string()), machine.path("reports"));
     let peer = Peer::serf(&machine, "a", &["-keyring-file", &keyring]);
@@ -224,10 +219,9 @@ fn bruit_agent_is_named_as_a_possible_cause() {
 }
 
 #[test]
+#[ignore = "needs serf"]
 fn failed_join_to_serf_names_the_observe_command() {
-    if !have_serf() {
-        return;
-    }
+    require(&[SERF]);
     let machine = Machine::new();
     let peers = [Peer::serf(&machine, "plain", &[]), Peer::serf(&machine, "encrypted", &["-encrypt", KEYS[2]])];
     let key = machine.write("key", KEYS[2]);
@@ -249,8 +243,10 @@ fn failed_join_to_serf_names_the_observe_command() {
 /// The observer has its own host, which reaches both sides.
 #[cfg(target_os = "linux")]
 #[test]
+#[ignore = "needs root and serf"]
 fn partition_is_reported_as_a_disagreement() {
-    let Some(network) = have_serf().then(|| crate::namespaces::network("serf", 4, None)).flatten() else { return };
+    require(&[SERF]);
+    let network = crate::namespaces::network("serf", 4, None);
     let machine = Machine::new();
     let on_host = |i: u32, program: &'static str| {
         let host = network.host(i);

@@ -2,9 +2,9 @@
 
 use super::server::{OK, Server};
 use super::{configure, run, start, statuses, wait_for};
-use crate::debian::{self, have};
+use crate::debian::{self, require, require_root};
 use crate::http::get;
-use crate::machine::{Agent, Machine, skipped, start_one};
+use crate::machine::{Agent, Machine, start_one};
 use crate::{share, wait};
 use rustls::pki_types::PrivateKeyDer;
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
@@ -129,11 +129,10 @@ fn only_the_settings_may_check_the_agent_itself() {
 
 /// The agent has a network namespace to itself, in which every address of 192.0.2.0/24 leads to its own gossip port.
 #[test]
+#[ignore = "needs root and ip"]
 fn a_registered_check_stops_connecting_when_the_node_loses_the_address() {
-    let tools = have(&[("iproute2", "ip"), ("util-linux", "unshare"), ("util-linux", "nsenter")]);
-    if let Err(why) = tools.and_then(|()| debian::run(Command::new("unshare").args(["-n", "true"]))) {
-        return skipped("the addresses of checks", &why);
-    }
+    require_root();
+    require(&[("iproute2", "ip")]);
     let machine = Machine::new();
     let script = "ip link set lo up && ip address add 192.0.2.1/32 dev lo && ip route add local 192.0.2.0/24 dev lo && \
                   exec \"$0\" agent --node a --bind 0.0.0.0:7946 --advertise 127.0.0.1:7946 --encrypt off -c \"$1\"";

@@ -1,18 +1,17 @@
 //! A real Prometheus discovers its targets through `/v1/sd/prometheus`.
 
 use super::run;
-use crate::debian::{self, have};
-use crate::machine::{Agent, Machine, skipped};
+use crate::debian::{self, require};
+use crate::machine::{Agent, Machine};
 use crate::share;
 use crate::wait::Deadline;
 use serde_json::{Value, json};
 use std::process::{Command, Stdio};
 
 #[test]
+#[ignore = "needs prometheus and curl"]
 fn prometheus_discovers_and_scrapes_an_instance() {
-    if let Err(why) = have(&[("prometheus", "prometheus"), ("curl", "curl")]) {
-        return skipped("Prometheus", &why);
-    }
+    require(&[("prometheus", "prometheus"), ("curl", "curl")]);
     let (machine, http, web) = (Machine::new(), share::address(), share::address());
     let _agent = machine.start("a", &["--http", &http]);
     // The instance is the agent's own listener, which has metrics to scrape.

@@ -1,7 +1,7 @@
 //! Runs the Slurm batch script on Debian's Slurm, with two nodes on loopback.
 
 use super::{SWEEP, contrib};
-use crate::debian::{have, run, skipped};
+use crate::debian::{require, require_root, run};
 use crate::machine::Machine;
 use crate::share::port;
 use crate::wait::Deadline;
@@ -13,14 +13,6 @@ use std::process::{Child, Command, Stdio};
 /// The required Debian packages, as `(package, program)`.
 const PACKAGES: [(&str, &str); 4] =
     [("slurmctld", "slurmctld"), ("slurmd", "slurmd"), ("slurm-client", "sbatch"), ("munge", "munged")];
-
-/// Installs Slurm if needed, or returns the reason to skip the test.
-fn installed() -> Result<(), String> {
-    if run(Command::new("id").arg("-u"))?.trim() != "0" {
-        return Err("the Slurm daemons need root".into());
-    }
-    have(&PACKAGES)
-}
 
 /// A local Slurm cluster of two nodes with two cores each. Its daemons are stopped on drop.
 struct Slurm<'a> {
@@ -108,10 +100,10 @@ fn conf(folder: &Path) -> String {
 }
 
 #[test]
+#[ignore = "needs root and Slurm"]
 fn array_job_matches_single_process_sweep() {
-    if let Err(why) = installed() {
-        return skipped("the array job on Slurm", &why);
-    }
+    require_root();
+    require(&PACKAGES);
     let folder = Machine::new();
     folder.succeeds(&format!("{SWEEP} --to whole.csv"));
     let slurm = Slurm::start(&folder);

@@ -109,6 +109,21 @@ fn paused_asker_does_not_report_that_an_unasked_member_may_have_run() {
     assert_eq!(outcomes(&cluster.finish().0), [("skipped", Some(Cause::Unreachable))]);
 }
 
+/// A member that has just replied is asked without another probe, so the asker cannot rule out that the query ran.
+#[test]
+fn paused_member_does_not_start_the_query_later_whether_or_not_it_was_asked() {
+    for (since_reply, expected) in [(SECOND / 20, ("silent", None)), (SECOND, ("skipped", Some(Cause::Unreachable)))] {
+        let mut cluster = Cluster::new(3, 1, &[]);
+        cluster.ask(0, Query::new(ECHO).member("node-001"));
+        assert_eq!(outcomes(&replies(&cluster.run(since_reply))), [OK]);
+        cluster.world.pause(1, SECOND + ANSWER_GRACE);
+        cluster.ask(0, Query::new("slow").member("node-001").timeout(SECOND / 5));
+        let log = cluster.run(TIMEOUT);
+        assert_eq!(outcomes(&replies(&log)), [expected]);
+        assert!(asked(&log).is_empty());
+    }
+}
+
 #[test]
 fn member_that_leaves_during_its_run_may_have_run() {
     let (mut cluster, _) = start(Query::new("slow").member("node-001").timeout(TIMEOUT));

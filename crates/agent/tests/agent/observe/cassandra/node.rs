@@ -1,6 +1,6 @@
 //! Real Cassandra nodes, started from the jars on Maven Central.
 
-use crate::debian::{have, may_install, run};
+use crate::debian::{assert_may_install, require, run};
 use crate::machine::Agent;
 use crate::wait::Deadline;
 use std::collections::BTreeMap;
@@ -37,16 +37,16 @@ pub(super) fn release() -> String {
     std::env::var("BRUIT_TEST_CASSANDRA").unwrap_or_else(|_| "5.0.9".into())
 }
 
-/// Returns the directory with the jars of the release, or the reason to skip the test.
-pub(super) fn jars() -> Result<PathBuf, String> {
+/// Returns the directory with the jars of the release.
+pub(super) fn jars() -> PathBuf {
     static DOWNLOAD: Mutex<()> = Mutex::new(());
     let _guard = DOWNLOAD.lock().unwrap_or_else(PoisonError::into_inner);
-    have(&[("openjdk-17-jre-headless", "java")])?;
+    require(&[("openjdk-17-jre-headless", "java")]);
     let (cache, release) = (Path::new(env!("CARGO_TARGET_TMPDIR")), release());
     let jars = cache.join(format!("cassandra-{release}"));
     if !jars.is_dir() {
-        may_install(&format!("Cassandra {release}"))?;
-        have(&[("maven", "mvn")])?;
+        assert_may_install(&format!("Cassandra {release}"));
+        require(&[("maven", "mvn")]);
         let download = TempDir::new_in(cache).unwrap();
         let pom = format!(
             "<project><modelVersion>4.0.0</modelVersion><groupId>test</groupId><artifactId>test</artifactId><version>1</version>\
@@ -57,7 +57,7 @@ pub(super) fn jars() -> Result<PathBuf, String> {
         run(Command::new("mvn").args(["-B", "-q", "dependency:copy-dependencies"]).current_dir(&download)).unwrap();
         fs::rename(download.path().join("target/dependency"), &jars).unwrap();
     }
-    Ok(jars)
+    jars
 }
 
 /// A node in a network namespace. Dropping it kills it.
