@@ -6,13 +6,14 @@ pub struct CrashMidSend<M> {
     left: u32,
     /// Selects the messages that count as sends of the loop.
     counts: fn(&M) -> bool,
+    completed: u32,
     suppressed: u64,
 }
 
 impl<M> CrashMidSend<M> {
     /// Creates a fault that crashes `node` after it has sent `left` messages for which `counts` returns `true`.
     pub fn new(node: u32, left: u32, counts: fn(&M) -> bool) -> CrashMidSend<M> {
-        CrashMidSend { node, left, counts, suppressed: 0 }
+        CrashMidSend { node, left, counts, completed: 0, suppressed: 0 }
     }
 
     /// Returns how many of the packets of one turn, taken in order, are sent before the crash.
@@ -24,7 +25,11 @@ impl<M> CrashMidSend<M> {
         for packet in packets {
             let sends = packet.iter().filter(|message| (self.counts)(message)).count() as u32;
             match self.left.checked_sub(sends).filter(|_| self.left > 0) {
-                Some(left) => (self.left, sent) = (left, sent + 1),
+                Some(left) => {
+                    self.left = left;
+                    self.completed += sends;
+                    sent += 1;
+                }
                 None => (self.left, self.suppressed) = (0, self.suppressed + u64::from(sends)),
             }
         }
@@ -41,6 +46,11 @@ impl<M> CrashMidSend<M> {
     /// Returns `true` once the node has used up its sends.
     pub(crate) fn has_crashed(&self) -> bool {
         self.left == 0
+    }
+
+    /// Returns the number of counted sends that the node has completed.
+    pub fn completed(&self) -> u32 {
+        self.completed
     }
 
     /// Returns the number of counted sends that were discarded because of the crash.

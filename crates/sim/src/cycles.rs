@@ -37,7 +37,7 @@ struct Host<P: Protocol> {
     up: bool,
 }
 
-/// N nodes that run one protocol in synchronous cycles. Node `i` has the id `i + 1`.
+/// N nodes that run one protocol in synchronous cycles. The overlay defines their [ids](Overlay::ids).
 pub struct Cycles<P: Protocol, O = Complete> {
     hosts: Vec<Host<P>>,
     overlay: O,
@@ -66,6 +66,8 @@ pub struct Cycles<P: Protocol, O = Complete> {
     stats: MessageStats,
     tap: Option<Tap<P::Message>>,
     mid_send: Option<CrashMidSend<P::Message>>,
+    /// The wall-clock time before the first cycle.
+    wall_start: Wall,
 }
 
 /// Cumulative message counts of a [`Cycles`] run.
@@ -85,7 +87,7 @@ impl<P: Protocol, O: Overlay> Cycles<P, O> {
     /// Creates a node for each index of `overlay` and starts all of them before the first cycle.
     pub fn new(seed: u64, overlay: O, mut make: impl FnMut(u32) -> P) -> Self {
         let host = |i: u32| {
-            let id = PeerId(u64::from(i) + 1);
+            let id = overlay.ids().id(i);
             Host { protocol: make(i), rng: Rng::named(seed, id, "root"), timers: Timers::default(), up: true }
         };
         let hosts: Vec<Host<P>> = (0..overlay.len()).map(host).collect();
@@ -114,11 +116,17 @@ impl<P: Protocol, O: Overlay> Cycles<P, O> {
             stats,
             tap,
             mid_send,
+            wall_start: Wall(0),
         };
         for i in 0..cycles.hosts.len() as u32 {
             cycles.turn(i, |p, cx| p.on_start(cx));
         }
         cycles
+    }
+
+    /// Sets the wall-clock time before the first cycle. The default is the epoch.
+    pub fn set_wall_start(&mut self, wall: Wall) {
+        self.wall_start = wall;
     }
 
     /// Sets the message loss rate, in parts per million.
@@ -167,6 +175,11 @@ impl<P: Protocol, O: Overlay> Cycles<P, O> {
     /// Overdue timers fire when it comes back up.
     pub fn set_up(&mut self, i: u32, up: bool) {
         self.hosts[i as usize].up = up;
+    }
+
+    /// Returns `true` if node `i` is up.
+    pub fn is_up(&self, i: u32) -> bool {
+        self.hosts[i as usize].up
     }
 
     /// Replaces node `i` and returns the old protocol. The new node is up, has just started, and inherits the RNG.
@@ -322,7 +335,7 @@ impl<P: Protocol, O: Overlay> Cycles<P, O> {
                 if let Some(tap) = &mut self.tap {
                     tap(from, to, &message);
                 }
-                let origin = Origin { peer: Some(PeerId(u64::from(from) + 1)), path: Path::new(u64::from(from), None) };
+                let origin = Origin { peer: Some(self.overlay.ids().id(from)), path: Path::new(u64::from(from), None) };
                 self.turn(to, |p, cx| p.on_message(cx, origin, message));
             }
         }
@@ -344,7 +357,7 @@ impl<P: Protocol, O: Overlay> Cycles<P, O> {
                 self.count(to, &message);
                 self.stats.delivered += 1;
                 let from = self.streams.other(to, stream);
-                let origin = Origin { peer: Some(PeerId(u64::from(from) + 1)), path: Path::new(u64::from(from), Some(stream)) };
+                let origin = Origin { peer: Some(self.overlay.ids().id(from)), path: Path::new(u64::from(from), Some(stream)) };
                 self.turn(to, |p, cx| p.on_message(cx, origin, message));
             }
             _ => {}
@@ -373,9 +386,11 @@ impl<P: Protocol, O: Overlay> Cycles<P, O> {
     fn turn<R>(&mut self, i: u32, f: impl FnOnce(&mut P, &mut Context<'_, P>) -> R) -> R {
         let (now, before) = (self.now(), self.outbox.len());
         let Host { protocol, rng, timers, up } = &mut self.hosts[i as usize];
-        let mut effects = EffectSink { me: i, now, effects: 0, timers, outbox: &mut self.outbox, streams: &mut self.streams };
+        let ids = self.overlay.ids();
+        let mut effects =
+            EffectSink { me: i, ids, now, effects: 0, timers, outbox: &mut self.outbox, streams: &mut self.streams };
         let view = self.overlay.view(i);
-        let wall = Wall(now.0 / 1000);
+        let wall = Wall(self.wall_start.0 + now.0 / 1000);
         let result = f(protocol, &mut Context::new(now, wall, rng, &view, &mut effects));
         while let Some(stream) = effects.streams.next_woken() {
             let mut room = Unbounded(Vec::new());

@@ -11,6 +11,7 @@ mod crash_mid_send;
 pub mod cycles;
 mod deprecated;
 mod links;
+mod node_ids;
 mod overlay;
 pub mod runner;
 mod solo;
@@ -21,6 +22,7 @@ mod world;
 pub use crash_mid_send::CrashMidSend;
 pub use deprecated::*;
 pub use links::{Bandwidth, Burst, Delay, Direction, LinkModel, Links, Uplink};
+pub use node_ids::NodeIds;
 pub use solo::{Observer, Order, SentTraffic, Solo, Stalls};
 #[doc(hidden)]
 pub use sort::sort_by_key;

@@ -1,3 +1,4 @@
+use crate::NodeIds;
 use bruit_proto::{NoPeers, PeerId, PeerRange, Peers};
 
 /// A callback that receives the sender, the receiver and the message for every delivered message.
@@ -13,8 +14,13 @@ pub trait Overlay {
     /// Returns the number of nodes.
     fn len(&self) -> u32;
 
-    /// Returns the peers of node `i`, whose id is `i + 1`.
+    /// Returns the peers of node `i`.
     fn view(&self, i: u32) -> Self::View<'_>;
+
+    /// Returns the mapping between node indices and ids. By default, node `i` has the id `i + 1`.
+    fn ids(&self) -> NodeIds {
+        NodeIds::CONSECUTIVE
+    }
 
     /// Returns `true` if there are no nodes.
     fn is_empty(&self) -> bool {

@@ -18,7 +18,7 @@ use crate::links::{LinkModel, Links};
 use crate::overlay::{Isolated, Overlay, Tap};
 use crate::runner::in_parallel;
 use bruit_kit::Roster;
-use bruit_proto::{Context, Protocol, Rng, Time, Wire, mix};
+use bruit_proto::{Context, Protocol, Rng, Time, Wall, Wire, mix};
 use index::Index;
 use meter::Meter;
 use shard::{Host, Shard};
@@ -50,9 +50,16 @@ struct Common<O> {
     /// The partition boundary: nodes with a lower index cannot communicate with the rest.
     split: Option<u32>,
     stalls: Option<Stalls>,
+    /// The wall-clock time at virtual time zero.
+    wall_start: Wall,
 }
 
 impl<O> Common<O> {
+    /// Returns the wall-clock time at `now`, which is in microseconds of virtual time.
+    fn wall(&self, now: u64) -> Wall {
+        Wall(self.wall_start.0 + now / 1000)
+    }
+
     /// Returns `true` if two nodes are on the same side of the partition, or there is no partition.
     fn passes(&self, from: u32, to: u32) -> bool {
         self.split.is_none_or(|at| (from < at) == (to < at))
@@ -105,7 +112,8 @@ impl<P: Protocol, O: Overlay> Solo<P, O> {
     /// If `shards` is zero, or the minimum latency is below 100 µs.
     pub fn with_overlay(seed: u64, links: Links, overlay: O, shards: u32, make: impl FnMut(u32) -> P) -> Self {
         let n = overlay.len();
-        Solo::build(seed, links, overlay, Index::Dense, shards, (0..n).map(make))
+        let index = Index::new(overlay.ids());
+        Solo::build(seed, links, overlay, index, shards, (0..n).map(make))
     }
 
     fn build(seed: u64, links: Links, overlay: O, index: Index, shards: u32, mut nodes: impl Iterator<Item = P>) -> Self {
@@ -120,6 +128,7 @@ impl<P: Protocol, O: Overlay> Solo<P, O> {
             order: Order::Nodes,
             split: None,
             stalls: None,
+            wall_start: Wall(0),
         };
         let size = n.div_ceil(shards).max(1);
         let shard = |k: u32| {
@@ -137,6 +146,11 @@ impl<P: Protocol, O: Overlay> Solo<P, O> {
             solo.command(i, |p, cx| p.on_start(cx));
         }
         solo
+    }
+
+    /// Sets the wall-clock time that corresponds to virtual time zero. The default is the epoch.
+    pub fn set_wall_start(&mut self, wall: Wall) {
+        self.common.wall_start = wall;
     }
 
     /// Returns the number of message deliveries and timer wake-ups so far.

@@ -19,7 +19,7 @@ use crate::links::{Bandwidth, Direction, GROUP, HostStatus, LinkModel, Links, Ne
 use crate::sort_by_key;
 use crate::wheel::{Entry, Wheel};
 use bottleneck::Bottleneck;
-use bruit_node::{Node, Now};
+use bruit_node::{Node, Now, Output};
 use bruit_proto::{Context, PeerId, Protocol, Rng, Time, Wire, mix};
 use host::Host;
 use net::Input;
@@ -104,6 +104,8 @@ type Tap = Box<dyn FnMut(Duration, u32, u32, &[u8])>;
 /// A callback for every datagram sent to another host: the send time, the arrival time (`None` if it is lost), the source host
 /// and the destination host. Times are in microseconds of virtual time.
 type SendTap = Box<dyn FnMut(u64, Option<u64>, u32, u32)>;
+/// A callback that returns whether an output of a node takes effect.
+type OutputFilter<E> = Box<dyn FnMut(&Output<E>) -> bool>;
 type Make<P> = Box<dyn FnMut(ProcessStart<'_>) -> Node<P>>;
 
 /// A simulated cluster: hosts, the links between them, and a virtual clock.
@@ -476,6 +478,12 @@ where
     /// lost), the source host and the destination host. Times are in microseconds of virtual time.
     pub fn tap_sends(&mut self, tap: impl FnMut(u64, Option<u64>, u32, u32) + 'static) {
         self.shared.send_tap = Some(Box::new(tap));
+    }
+
+    /// Discards the outputs of the current process on host `i` for which `filter` returns `false`. Followed by
+    /// [`kill`](World::kill), this simulates a crash between two sends of one turn.
+    pub fn filter_outputs(&mut self, i: u32, filter: impl FnMut(&Output<P::Event>) -> bool + 'static) {
+        self.hosts[i as usize].output_filter = Some(Box::new(filter));
     }
 
     /// Starts logging process starts and faults. If `packets` is `true`, every received packet is logged too.

@@ -1,4 +1,5 @@
 use super::streams::Streams;
+use crate::NodeIds;
 use bruit_proto::{
     Batch, Class, Duration, MAX_PER_TURN, Origin, Path, PeerId, Protocol, Receipt, Record, Sink, StreamId, Time, Timers,
 };
@@ -14,6 +15,7 @@ pub(super) struct InFlight<M> {
 /// Collects the effects of one turn. This engine has no disks.
 pub(super) struct EffectSink<'a, P: Protocol> {
     pub(super) me: u32,
+    pub(super) ids: NodeIds,
     pub(super) now: Time,
     /// The number of effects in this turn.
     pub(super) effects: u32,
@@ -38,7 +40,7 @@ impl<P: Protocol> EffectSink<'_, P> {
 
 impl<P: Protocol> Sink<P> for EffectSink<'_, P> {
     fn send(&mut self, to: PeerId, message: P::Message) {
-        self.enqueue(to.0.wrapping_sub(1), message);
+        self.enqueue(self.ids.index(to), message);
     }
     fn reply(&mut self, path: Path, message: P::Message) {
         match path.stream() {
@@ -48,7 +50,7 @@ impl<P: Protocol> Sink<P> for EffectSink<'_, P> {
     }
     fn open(&mut self, to: PeerId, _: Class, _: Duration) -> StreamId {
         self.count_effect();
-        self.streams.open(self.me, u32::try_from(to.0.wrapping_sub(1)).unwrap_or(u32::MAX))
+        self.streams.open(self.me, u32::try_from(self.ids.index(to)).unwrap_or(u32::MAX))
     }
     fn write(&mut self, stream: StreamId, message: P::Message) -> Result<(), P::Message> {
         self.count_effect();

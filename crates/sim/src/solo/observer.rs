@@ -11,6 +11,8 @@ pub trait Observer<P: Protocol> {
     fn wasted(&mut self, _messages: u64) {}
     /// Called after the turn in which a node crashed.
     fn crashed(&mut self, _at: Time, _node: u32) {}
+    /// Called with the messages of a packet that is about to be sent, even if it will be lost.
+    fn sending(&mut self, _messages: &[P::Message]) {}
     /// Called when a packet is sent, with its arrival time, or `None` if it is lost.
     fn sent(&mut self, _at: Time, _from: u32, _to: u32, _arrives: Option<Time>) {}
 }

@@ -9,7 +9,7 @@ use crate::overlay::Overlay;
 use crate::sort_by_key;
 use crate::wheel::{Entry, Wheel};
 use bruit_proto::{
-    CloseReason, Context, FillSink, Origin, Outlet, Path, Protocol, Rng, Room, StreamEvent, StreamId, Time, Timers, Wall,
+    CloseReason, Context, FillSink, Origin, Outlet, Path, Protocol, Rng, Room, StreamEvent, StreamId, Time, Timers,
 };
 use smallvec::SmallVec;
 use std::ops::Range;
@@ -281,7 +281,7 @@ impl<P: Protocol> Shard<P> {
         let Host { protocol, rng, timers, .. } = &mut self.hosts[i as usize];
         let (outbox, connects, emitted, ids) = (&mut self.outbox, &mut self.connects, &mut self.emitted, &mut self.ids);
         let mut effects = EffectSink { now: time, effects: 0, timers, outbox, connects, emitted, me, ids };
-        let result = f(protocol, &mut Context::new(time, Wall(now / 1000), rng, &common.overlay.view(me), &mut effects));
+        let result = f(protocol, &mut Context::new(time, common.wall(now), rng, &common.overlay.view(me), &mut effects));
         self.flush_outbox(common, now, (i, sender), observer);
         result
     }
@@ -294,7 +294,7 @@ impl<P: Protocol> Shard<P> {
         (i, sender): (u32, Option<u32>),
         observer: &mut impl Observer<P>,
     ) {
-        let (time, wall, me) = (Time(now), Wall(now / 1000), self.first + i);
+        let (time, wall, me) = (Time(now), common.wall(now), self.first + i);
         let view = common.overlay.view(me);
         let Host { protocol, rng, timers, count, up } = &mut self.hosts[i as usize];
         let (outbox, connects, emitted, ids) = (&mut self.outbox, &mut self.connects, &mut self.emitted, &mut self.ids);
@@ -326,6 +326,7 @@ impl<P: Protocol> Shard<P> {
             let arrives =
                 common.model.transmit((me, to), leaves, bytes, uplink, &mut packet_rng).filter(|_| common.passes(me, to));
             let arrives = arrives.map(|(at, _)| common.stalls.map_or(at, |stalls| stalls.passes(to, at)));
+            observer.sending(&packet);
             observer.sent(time, me, to, arrives.map(Time));
             let Some(at) = arrives else { continue };
             let entry = Entry { at, to, from: me, count: *count, item: packet };

@@ -6,7 +6,7 @@ use super::net::{End, Input, NetContext, Segment};
 use super::slow::Slow;
 use super::streams::{StreamEvent, Streams, refuse, send_syn_ack};
 use super::traffic::Traffic;
-use super::{NodeEvent, Shared};
+use super::{NodeEvent, OutputFilter, Shared};
 use crate::clock::Clock;
 use crate::links::{GROUP, HostStatus, Uplink};
 use crate::wheel::Entry;
@@ -43,6 +43,8 @@ pub(crate) struct Host<P: Protocol> {
     pub(crate) paused: Option<u64>,
     /// The CPU model, while the host is slowed.
     pub(super) slow: Option<Slow>,
+    /// Selects the outputs of the current process that take effect.
+    pub(super) output_filter: Option<OutputFilter<P::Event>>,
     rng: Rng,
     uplink: Uplink,
     count: u32,
@@ -72,6 +74,7 @@ where
             generation: 0,
             paused: None,
             slow: None,
+            output_filter: None,
             rng: Rng::named(seed, PeerId(u64::from(me)), "link"),
             uplink: Uplink::default(),
             count: 0,
@@ -93,6 +96,7 @@ where
     /// Ends the process. The kernel resets its connections, unless the host itself went down.
     pub(crate) fn stop(&mut self, at: u64, shared: &mut Shared<P::Event>) {
         self.node = None;
+        self.output_filter = None;
         // The first pending batch may be partially written. The later ones are lost.
         if let Some((_, batch)) = self.writing.pop_front() {
             self.disk.tear(&batch, &mut self.disk_rng);
@@ -378,6 +382,9 @@ where
     fn perform(&mut self, at: u64, shared: &mut Shared<P::Event>) {
         let me = self.me;
         while let Some(output) = self.node.as_mut().and_then(Node::poll) {
+            if self.output_filter.as_mut().is_some_and(|filter| !filter(&output)) {
+                continue;
+            }
             let (mut net, streams) = self.net(at, shared);
             let event = match output {
                 Output::Packet { to: GROUP, bytes } => {
