@@ -1,6 +1,6 @@
 //! Experiments (`bruit lab run`): one protocol disseminates one item among n nodes, under faults.
 //!
-//! An [`Experiment`] gives the number of nodes and the faults: message loss, a crash of the origin or of a fraction of the nodes
+//! An [`Experiment`] gives the number of nodes and the faults: message loss, a [`Crash`] of the origin or of some nodes
 //! at the end of a cycle, churn, and a partition between the lower and upper half of the nodes. A run ends when no node is
 //! infective, or at the horizon. With a protocol that never terminates, it ends when all live nodes have the item. With churn,
 //! it always lasts until the horizon. By default, time advances in synchronous [`Cycles`], in which a contact and its replies
@@ -36,11 +36,14 @@ mod delays;
 pub mod detail;
 mod flooding;
 mod full_stack;
+mod hints;
 mod horizon;
 mod item;
 mod latency;
 mod mail;
+mod message_size;
 mod on_graph;
+mod origin_crash;
 mod outcome;
 mod partition;
 mod population;
@@ -56,11 +59,10 @@ pub mod timed;
 mod tree;
 mod true_average;
 
-use bruit_proto::{PeerId, Protocol};
-use bruit_sim::CrashMidSend;
 use bruit_sim::cycles::{Cycles, MessageStats, Overlay};
 use detail::Recording;
-use outcome::TrafficTotals;
+use origin_crash::OriginCrash;
+use outcome::{NetworkTotals, TrafficTotals};
 use std::ops::RangeInclusive;
 use std::rc::Rc;
 use true_average::TrueAverage;
@@ -74,10 +76,12 @@ pub use crash::Crash;
 pub use delays::Delays;
 pub use flooding::Flooding;
 pub use full_stack::FullStack;
+pub use hints::hint;
 pub use horizon::Horizon;
 pub use latency::Latency;
 pub use mail::DirectMail;
 pub use on_graph::OnGraph;
+pub use origin_crash::OriginCopies;
 pub use outcome::{Outcome, Round};
 pub use partition::Partition;
 pub use population::{Churn, Population, STALE_CYCLES};
@@ -88,7 +92,7 @@ pub use setup::Setup;
 pub use share::Share;
 pub use standalone::Standalone;
 pub use subject::{Estimate, State, Subject};
-pub use tree::SpanningTree;
+pub use tree::{SpanningTree, balance_trees};
 
 /// The environment that a subject runs in: cluster size, seed and faults.
 #[derive(Clone, Copy, Debug)]
@@ -131,25 +135,34 @@ enum Engine<'a> {
 
 /// A type-erased [`Subject`]. It ensures that each subject is compiled once per engine, regardless of the number of callers.
 trait AnySubject {
-    fn run(&self, experiment: &Experiment, engine: Engine<'_>) -> Outcome;
+    /// Runs the experiment. `rehearsed` is the number of copies that the origin sent in a [rehearsal](origin_crash), if any.
+    fn run(&self, experiment: &Experiment, rehearsed: Option<u32>, engine: Engine<'_>) -> Outcome;
 }
 
 impl<S: Subject> AnySubject for S {
-    fn run(&self, experiment: &Experiment, engine: Engine<'_>) -> Outcome {
+    fn run(&self, experiment: &Experiment, rehearsed: Option<u32>, engine: Engine<'_>) -> Outcome {
         match engine {
-            Engine::Cycles(on_cycle) => watch(self, experiment, on_cycle),
-            Engine::Timed(recording, on_cycle) => timed::watch(self, experiment, recording, on_cycle),
+            Engine::Cycles(on_cycle) => watch(self, experiment, rehearsed, on_cycle),
+            Engine::Timed(recording, on_cycle) => timed::watch(self, experiment, rehearsed, recording, on_cycle),
         }
     }
 }
 
 /// Runs a subject in synchronous cycles. Calls `on_cycle` after each cycle, and stops if it returns `false`.
-fn watch<S: Subject>(subject: &S, experiment: &Experiment, on_cycle: &mut dyn FnMut(&Round) -> bool) -> Outcome {
+fn watch<S: Subject>(
+    subject: &S,
+    experiment: &Experiment,
+    rehearsed: Option<u32>,
+    on_cycle: &mut dyn FnMut(&Round) -> bool,
+) -> Outcome {
     assert!(experiment.nodes >= 2, "an experiment needs at least two nodes");
-    let node = |i: u32| subject.node(PeerId(u64::from(i) + 1));
     let overlay = subject.overlay(experiment);
-    let mid_send = experiment.mid_send(subject, &overlay);
+    let ids = overlay.ids();
+    let node = |i: u32| subject.node(ids.id(i));
+    let origin_crash = OriginCrash::of_subject(subject, &overlay, experiment, rehearsed);
     let mut cycles = Cycles::new(experiment.seed, overlay, node);
+    cycles.set_wall_start(subject.wall_start());
+    cycles.measure_bytes_with(S::message_size);
     if S::HOP_BY_HOP {
         cycles.hop_by_hop();
     }
@@ -161,15 +174,16 @@ fn watch<S: Subject>(subject: &S, experiment: &Experiment, on_cycle: &mut dyn Fn
     }
     let mut population = Population::new(experiment);
     population.departed().for_each(|slot| cycles.set_up(slot, false));
-    if let Some(mid_send) = mid_send {
-        cycles.arm(mid_send);
+    if let Some(crash) = origin_crash {
+        cycles.arm(crash.fault(S::is_send));
     }
     cycles.command(experiment.origin(), |protocol, cx| subject.begin(protocol, cx));
     cycles.set_loss(experiment.loss_ppm);
     cycles.shuffle();
     let (mut outcome, mut totals) = (Outcome::default(), TrafficTotals::default());
-    let mut down = population.crashed(0);
-    down.iter().for_each(|node| cycles.set_up(*node, false));
+    for node in population.crashed(0) {
+        cycles.set_up(node, false);
+    }
     let mut true_average = TrueAverage::compute(subject, cycles.live());
     let mut informed = count_informed(subject, true_average, &cycles);
     while cycles.cycle() < experiment.horizon && !outcome.over {
@@ -192,29 +206,30 @@ fn watch<S: Subject>(subject: &S, experiment: &Experiment, on_cycle: &mut dyn Fn
             true_average = TrueAverage::compute(subject, cycles.live());
             informed = count_informed(subject, true_average, &cycles);
         }
-        down.extend(crashed);
         let round = count(subject, true_average, &cycles, cycles.delivered() - received_before);
         outcome.record(&round);
         outcome.record_delays(&round);
         let quiet = || !cycles.has_in_flight() && cycles.live().all(|protocol| subject.is_quiet(protocol));
-        outcome.over =
-            experiment.is_over::<S>(&round, quiet) || outcome.last < cycle as f64 && is_confined(subject, &cycles, &down);
+        outcome.over = experiment.is_over::<S>(&round, quiet) || outcome.last < cycle as f64 && is_confined(subject, &cycles);
         if !on_cycle(&round) {
             break;
         }
     }
     cycles.protocols().for_each(|protocol| totals.add(subject, protocol));
-    let MessageStats { delivered, wasted, .. } = cycles.stats();
-    totals.close(&mut outcome, experiment, [delivered, wasted], cycles.mid_send().map_or(0, CrashMidSend::suppressed));
+    let MessageStats { delivered, wasted, bytes, .. } = cycles.stats();
+    if let Some((crash, fault)) = origin_crash.zip(cycles.mid_send()) {
+        totals.discard(fault.suppressed());
+        outcome.origin_copies = Some(crash.copies(fault.completed()));
+    }
+    totals.close(&mut outcome, experiment, NetworkTotals { received: delivered, wasted, bytes });
     outcome
 }
 
-/// Returns whether the subject runs on a graph in which the item can spread no further. `down` lists the crashed nodes.
-fn is_confined<S: Subject>(subject: &S, cycles: &Cycles<S::Protocol, S::Overlay>, down: &[u32]) -> bool {
+/// Returns whether the subject runs on a graph in which the item can spread no further.
+fn is_confined<S: Subject>(subject: &S, cycles: &Cycles<S::Protocol, S::Overlay>) -> bool {
     let Some(graph) = subject.split_graph().filter(|_| !cycles.has_in_flight()) else { return false };
-    let mut states: Vec<Option<State>> = cycles.protocols().map(|protocol| Some(subject.state(protocol))).collect();
-    down.iter().for_each(|node| states[*node as usize] = None);
-    on_graph::is_confined::<S>(graph, |node| states[node as usize])
+    let states: Vec<State> = cycles.protocols().map(|protocol| subject.state(protocol)).collect();
+    on_graph::is_confined::<S>(graph, |node| cycles.is_up(node).then_some(states[node as usize]))
 }
 
 /// Returns the number of nodes that have the item, including crashed ones.
@@ -306,18 +321,5 @@ impl Experiment {
     /// Returns whether the halves are partitioned in `cycle`.
     fn is_cut(&self, cycle: u64) -> bool {
         self.cut.is_some_and(|cut| (cut.from..cut.to).contains(&cycle))
-    }
-
-    /// Returns the fault that crashes the origin partway through its send loop, if the experiment has one.
-    fn mid_send<S: Subject>(
-        &self,
-        subject: &S,
-        overlay: &S::Overlay,
-    ) -> Option<CrashMidSend<<S::Protocol as Protocol>::Message>> {
-        let Some(Crash::Root { ppm }) = self.crash else { return None };
-        let origin = self.origin();
-        let sends = subject.sends(PeerId(u64::from(origin) + 1), &overlay.view(origin))?;
-        let completed = u64::from(sends) * u64::from(ppm) / 1_000_000;
-        Some(CrashMidSend::new(origin, completed as u32, S::is_send))
     }
 }

@@ -1,7 +1,7 @@
 use super::averaging::{accuracy, value};
 use super::{Estimate, Experiment, Setup, State, Subject};
 use bruit_aggregate::{Aggregate, Config, Query};
-use bruit_proto::{Context, PeerId, Record, Tags, Time};
+use bruit_proto::{Context, PeerId, Protocol, Record, Tags, Time, Wire};
 use bruit_sim::cycles::Complete;
 use std::sync::Arc;
 
@@ -60,6 +60,9 @@ impl Subject for TreeAggregation {
         let own = value(self.seed, node.me());
         let average = node.standing_results().next().and_then(|(_, totals, _)| totals.average()).unwrap_or(own);
         Some(Estimate { value: own, average, within: self.within })
+    }
+    fn message_size(message: &<Self::Protocol as Protocol>::Message) -> usize {
+        message.size()
     }
     fn copies_sent(&self, node: &Aggregate) -> u64 {
         node.counters().sent

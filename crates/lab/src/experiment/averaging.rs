@@ -1,6 +1,6 @@
 use super::{Estimate, Experiment, Setup, Share, State, Subject};
 use bruit_aggregate::averaging::{Averaging, Method};
-use bruit_proto::{Context, PeerId, Rng};
+use bruit_proto::{Context, PeerId, Rng, Wire};
 use bruit_sim::cycles::{CYCLE, Complete};
 use std::marker::PhantomData;
 
@@ -63,6 +63,9 @@ impl<M: Method> Subject for GossipAveraging<M> {
     }
     fn estimate(&self, node: &Averaging<M>) -> Option<Estimate> {
         Some(Estimate { value: node.value(), average: node.estimate(), within: self.within })
+    }
+    fn message_size(message: &M::Message) -> usize {
+        message.size()
     }
     fn copies_sent(&self, node: &Averaging<M>) -> u64 {
         node.messages_sent()

@@ -1,9 +1,10 @@
+use super::message_size::{self, the_item};
 use super::{DirectMail, Experiment, RumorMongering, State, Subject};
-use crate::antientropy::backed::{Backed, Fast, Item, Message};
-use crate::antientropy::{Items, item};
-use bruit_antientropy::{Config, Retention};
+use crate::antientropy::Items;
+use crate::antientropy::backed::{Backed, Fast, Message};
+use bruit_antientropy::{self as antientropy, Config, Retention};
 use bruit_multicast::Mail;
-use bruit_proto::{Context, Duration, PeerId, Peers, Protocol};
+use bruit_proto::{Context, Duration, PeerId, Peers, Protocol, Wire};
 use bruit_rumor::Rumor;
 use std::sync::Arc;
 
@@ -12,8 +13,15 @@ pub trait Backable: Subject {
     /// The protocol of the subject, operating on data that anti-entropy can reconcile.
     type Fast: Fast;
 
+    /// Whether the origin has a [send loop](Subject::sends). Otherwise, its copies by anti-entropy count towards a root crash.
+    const HAS_SEND_LOOP: bool = false;
+
     /// Creates the protocol instance of a node that stores `items`.
     fn fast(&self, items: Items) -> Self::Fast;
+    /// Like [`Subject::message_size`], for a message of the fast protocol.
+    fn fast_message_size(_: &<Self::Fast as Protocol>::Message) -> usize {
+        0
+    }
 }
 
 impl Backable for RumorMongering {
@@ -22,13 +30,20 @@ impl Backable for RumorMongering {
     fn fast(&self, items: Items) -> Rumor<Items> {
         self.rumor(items)
     }
+    fn fast_message_size(message: &<Self::Fast as Protocol>::Message) -> usize {
+        message_size::rumor(message)
+    }
 }
 
 impl Backable for DirectMail {
     type Fast = Mail<Items>;
+    const HAS_SEND_LOOP: bool = true;
 
     fn fast(&self, items: Items) -> Mail<Items> {
         self.mail(items)
+    }
+    fn fast_message_size(message: &<Self::Fast as Protocol>::Message) -> usize {
+        message_size::mail(message)
     }
 }
 
@@ -56,11 +71,6 @@ impl<S> WithAntiEntropy<S> {
     }
 }
 
-/// Returns the item to disseminate.
-fn the_item() -> Item {
-    item(1, 1)
-}
-
 impl<S: Backable> Subject for WithAntiEntropy<S> {
     type Protocol = Backed<S::Fast>;
     type Overlay = S::Overlay;
@@ -85,7 +95,16 @@ impl<S: Backable> Subject for WithAntiEntropy<S> {
         self.fast.sends(me, peers)
     }
     fn is_send(message: &Message<<S::Fast as Protocol>::Message>) -> bool {
-        matches!(message, Message::Fast(message) if S::Fast::carries_item(message))
+        match message {
+            Message::Fast(message) => S::Fast::carries_item(message),
+            Message::Backup(message) => !S::HAS_SEND_LOOP && matches!(message, antientropy::Message::Give(_)),
+        }
+    }
+    fn message_size(message: &<Self::Protocol as Protocol>::Message) -> usize {
+        match message {
+            Message::Fast(message) => S::fast_message_size(message),
+            Message::Backup(message) => message.size(),
+        }
     }
     fn copies_sent(&self, backed: &Backed<S::Fast>) -> u64 {
         backed.items_sent()

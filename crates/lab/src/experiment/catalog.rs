@@ -31,10 +31,11 @@ const fn setting(key: &'static str, values: &'static str, about: &'static str) -
 }
 
 /// The name and description of each metric of a run, in output order.
-pub const FIGURES: [(&str, &str); 9] = [
+pub const FIGURES: [(&str, &str); 10] = [
     ("residue", "fraction of live nodes that never received the item"),
     ("traffic", "copies of the item sent, per node"),
     ("messages", "messages of any kind received, per node"),
+    ("bytes", "size of all messages sent, per node"),
     ("wasted", "messages sent to nodes that had crashed or left, per node"),
     ("t50, t99", "time until 50% and 99% of the live nodes had the item"),
     ("last", "time of the last arrival of the item"),
@@ -144,6 +145,7 @@ pub const CATALOG: [Entry; 15] = [
                  peel-back (list from newest to oldest until the checksums match), merkle or sketch. Default: merkle",
             ),
             setting("within", "CYCLES", "With recent: how long an item counts as recent. Default: 60"),
+            setting("items", "N", "Old items that all nodes already share, among which they must find the new one. Default: 0"),
         ],
     },
     Entry {
@@ -162,6 +164,12 @@ pub const CATALOG: [Entry; 15] = [
         "Tree multicast: nodes forward the item down a spanning tree rooted at the origin",
         &[
             setting("fan-out", "N", "Children per node. Default: 8"),
+            setting(
+                "balanced",
+                "true|false",
+                "Whether the origin has fan-out subtrees of equal size. Otherwise it usually has two, whose sizes depend on the \
+                 seed. Default: false, but true when compared with gossip under a root crash",
+            ),
             BURST,
             setting("repair", "ack|nak|none", "Loss detection: by the parent (ack), by the child (nak), or none. Default: none"),
             setting("every", "CYCLES", "With ack: cycles between two acknowledgements. Default: 4"),

@@ -12,21 +12,11 @@ pub enum Crash {
         /// The cycle after which the nodes crash; 0 means before the first cycle.
         after: u64,
     },
-    /// The origin crashes partway through the loop in which it sends the item to its recipients. Written as `root@50%`.
+    /// The origin crashes after a fraction of the copies of the item that it would otherwise send. Written as `root@50%`.
     Root {
-        /// The fraction of the sends that complete, in parts per million, rounded down to a whole number of sends.
+        /// The fraction of the copies that are sent, in parts per million, rounded down to a whole number of copies.
         ppm: u32,
     },
-}
-
-impl Crash {
-    /// Returns the error message for a root crash with a protocol whose origin has no send loop.
-    pub(super) fn unsupported_message(self, protocol: &str) -> String {
-        format!(
-            "invalid crash {self}: {protocol} has no send loop for the root to crash in (only mail and tree do); use a \
-             percentage of the nodes and a cycle, such as 20%@5"
-        )
-    }
 }
 
 impl FromStr for Crash {

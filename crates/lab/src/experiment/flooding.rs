@@ -1,6 +1,6 @@
-use super::{Experiment, Setup, State, Subject};
-use crate::overlay::{Broadcast, Cyclon, Flood, Node};
-use bruit_proto::{Context, PeerId, Rng};
+use super::{Experiment, Setup, State, Subject, message_size};
+use crate::overlay::{Broadcast, Cyclon, Flood, FloodMessage, Node, NodeMessage};
+use bruit_proto::{Context, PeerId, Protocol, Rng};
 use bruit_sim::cycles::Isolated;
 
 /// Flooding over Cyclon partial views. Each node forwards the item once, to `fan-out` of its neighbours. A hop takes one cycle.
@@ -45,6 +45,13 @@ impl Subject for Flooding {
     }
     fn state(&self, node: &Self::Protocol) -> State {
         if node.broadcast.has_any() { State::Removed } else { State::Susceptible }
+    }
+    fn is_send(message: &<Self::Protocol as Protocol>::Message) -> bool {
+        matches!(message, NodeMessage::Items(FloodMessage::Item(..)))
+    }
+    fn message_size(_: &<Self::Protocol as Protocol>::Message) -> usize {
+        // These nodes neither shuffle nor acknowledge, so every message is a copy of the item.
+        message_size::forwarded_item()
     }
     fn copies_sent(&self, node: &Self::Protocol) -> u64 {
         node.broadcast.sent().items

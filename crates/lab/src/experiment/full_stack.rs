@@ -5,15 +5,16 @@ use super::item::{Injected, Item};
 use super::population::Population;
 use super::recorder::Recorder;
 use super::timed::{CycleTrace, Packet};
-use super::{Experiment, Outcome, Round, Setup};
+use super::{Experiment, OriginCrash, Outcome, Round, Setup};
 use crate::cluster;
-use bruit_proto::Protocol;
+use bruit_node::Output;
+use bruit_proto::{PeerId, Protocol};
 use bruit_sim::cycles::CYCLE;
-use bruit_sim::{Links, World};
+use bruit_sim::{Links, Traffic, World};
 use bruit_stacks::{CoreConfig, Full, Membership, Spread, state};
 use bruit_swim as swim;
 use bruit_wire::{Captured, messages};
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,7 +42,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 ///
 /// The run finishes when all nodes have the item and none still spreads it. For `endpoint-state`, whose exchange never stops,
 /// only the first condition applies. Traffic counts the copies of the item received in datagrams, messages counts all messages
-/// received in datagrams, and wasted counts the datagrams sent to nodes that were down. All three start at the injection.
+/// received in datagrams, and wasted counts the datagrams sent to nodes that were down. Bytes counts all datagrams and
+/// streams, with their envelopes. All four start at the injection.
 #[derive(Clone, Debug)]
 pub struct FullStack {
     item: Item,
@@ -96,9 +98,15 @@ impl FullStack {
     ///
     /// # Panics
     /// Panics if there are fewer than two nodes.
-    pub(super) fn watch(&self, experiment: &Experiment, on_cycle: &mut dyn FnMut(&CycleTrace) -> bool) -> Outcome {
+    pub(super) fn watch(
+        &self,
+        experiment: &Experiment,
+        rehearsed: Option<u32>,
+        on_cycle: &mut dyn FnMut(&CycleTrace) -> bool,
+    ) -> Outcome {
         assert!(experiment.nodes >= 2, "an experiment needs at least two nodes");
-        Run::begin(self, experiment).run_to_end(on_cycle)
+        let crash = rehearsed.and_then(|planned| OriginCrash::new(experiment, planned));
+        Run::begin(self, experiment, crash).run_to_end(on_cycle)
     }
 
     /// Returns a converged cluster whose links have no loss yet. It is formed with data centre latency, because some of the
@@ -158,6 +166,51 @@ struct Observed {
     from: Vec<Option<u32>>,
 }
 
+/// The numbers of messages in a datagram.
+#[derive(Default)]
+struct Contents {
+    messages: u64,
+    /// The messages that carry the item.
+    copies: u32,
+}
+
+impl Contents {
+    fn of(packet: &[u8], item: Item, origin: PeerId) -> Contents {
+        let Ok(Captured::Open { body, .. }) = Captured::read(packet) else { return Contents::default() };
+        let all = messages::<<Full as Protocol>::Message>(body);
+        let copies = all.iter().filter(|message| item.is_copy(origin, message)).count();
+        Contents { messages: all.len() as u64, copies: copies as u32 }
+    }
+}
+
+/// An origin with a root crash. Its outputs are discarded after its last copy, and the next poll kills its process.
+struct CrashingOrigin {
+    crash: OriginCrash,
+    /// The number of copies that it has sent in datagrams.
+    sent: Rc<Cell<u32>>,
+    is_killed: bool,
+}
+
+impl CrashingOrigin {
+    fn arm(world: &mut World<Full>, origin: u32, item: Item, crash: OriginCrash) -> CrashingOrigin {
+        let sent = Rc::new(Cell::new(0));
+        let counter = Rc::clone(&sent);
+        world.filter_outputs(origin, move |output| {
+            let is_running = counter.get() < crash.after;
+            if is_running && let Output::Packet { bytes, .. } = output {
+                counter.set(counter.get() + Contents::of(bytes, item, cluster::id(origin)).copies);
+            }
+            is_running
+        });
+        CrashingOrigin { crash, sent, is_killed: false }
+    }
+
+    /// Returns `true` once, when the process must be killed.
+    fn take_due(&mut self) -> bool {
+        self.sent.get() >= self.crash.after && !std::mem::replace(&mut self.is_killed, true)
+    }
+}
+
 /// A running experiment.
 struct Run<'a> {
     experiment: &'a Experiment,
@@ -168,12 +221,13 @@ struct Run<'a> {
     /// The time of the injection.
     start: Duration,
     observed: Rc<RefCell<Observed>>,
-    /// The number of datagrams sent to stopped nodes before the injection.
-    unheard: u64,
+    /// The traffic before the injection.
+    earlier_traffic: Traffic,
+    crashing_origin: Option<CrashingOrigin>,
 }
 
 impl<'a> Run<'a> {
-    fn begin(full_stack: &FullStack, experiment: &'a Experiment) -> Run<'a> {
+    fn begin(full_stack: &FullStack, experiment: &'a Experiment, crash: Option<OriginCrash>) -> Run<'a> {
         let mut world = full_stack.formed(experiment);
         let (origin, start, slots) = (experiment.origin(), world.now(), experiment.slots());
         world.set_links(links(experiment));
@@ -187,11 +241,25 @@ impl<'a> Run<'a> {
             let packet = Packet { sent_us: left - zero, arrives_us: arrives.map(|at| at - zero), from, to };
             flights.borrow_mut().record.packet(packet);
         });
-        let injected = full_stack.item.inject(&mut world, origin);
+        let earlier_traffic = world.total_traffic();
+        let item = full_stack.item;
+        let origin_id = cluster::id(origin);
+        let crashing_origin = crash.map(|crash| CrashingOrigin::arm(&mut world, origin, item, crash));
+        let injected = item.inject(&mut world, origin);
         let tap = observed.clone();
-        world.tap(move |_, from, to, packet| tap.borrow_mut().record_packet(&injected, from, to, packet));
-        let (population, unheard) = (Population::new(experiment), world.total_traffic().unheard);
-        Run { experiment, endless: full_stack.state.is_some(), world, population, injected, start, observed, unheard }
+        world.tap(move |_, from, to, packet| tap.borrow_mut().record_packet(from, to, Contents::of(packet, item, origin_id)));
+        let population = Population::new(experiment);
+        Run {
+            experiment,
+            endless: full_stack.state.is_some(),
+            world,
+            population,
+            injected,
+            start,
+            observed,
+            earlier_traffic,
+            crashing_origin,
+        }
     }
 
     fn run_to_end(&mut self, on_cycle: &mut dyn FnMut(&CycleTrace) -> bool) -> Outcome {
@@ -215,7 +283,10 @@ impl<'a> Run<'a> {
         observed.record.delays.write_to(&mut outcome);
         let per_node = |count: u64| count as f64 / f64::from(self.experiment.nodes);
         (outcome.traffic, outcome.messages) = (per_node(observed.copies), per_node(observed.messages));
-        outcome.wasted = per_node(self.world.total_traffic().unheard - self.unheard);
+        let traffic = self.world.total_traffic() - self.earlier_traffic;
+        outcome.wasted = per_node(traffic.unheard);
+        outcome.bytes = Some(per_node(traffic.bytes()));
+        outcome.origin_copies = self.crashing_origin.as_ref().map(|origin| origin.crash.copies(origin.sent.get()));
         outcome
     }
 
@@ -241,7 +312,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Records the current state of every node.
+    /// Records the current state of every node, and kills the origin if it has sent its last copy.
     fn poll(&mut self) {
         let at_us = (self.world.now() - self.start).as_micros() as u64;
         let observed = &mut *self.observed.borrow_mut();
@@ -252,6 +323,10 @@ impl<'a> Run<'a> {
                 }
                 false => observed.record.crash(at_us, node),
             }
+        }
+        if self.crashing_origin.as_mut().is_some_and(CrashingOrigin::take_due) {
+            self.world.kill(self.experiment.origin());
+            observed.record.crash(at_us, self.experiment.origin());
         }
         self.world.take_events();
     }
@@ -278,14 +353,11 @@ impl<'a> Run<'a> {
 }
 
 impl Observed {
-    fn record_packet(&mut self, item: &Injected, from: u32, to: u32, packet: &[u8]) {
-        let Ok(Captured::Open { body, .. }) = Captured::read(packet) else { return };
-        let all = messages::<<Full as Protocol>::Message>(body);
-        let copies = all.iter().filter(|message| item.is_copy(message)).count() as u64;
-        self.messages += all.len() as u64;
-        self.record.received += all.len() as u64;
+    fn record_packet(&mut self, from: u32, to: u32, Contents { messages, copies }: Contents) {
+        self.messages += messages;
+        self.record.received += messages;
         if copies > 0 {
-            self.copies += copies;
+            self.copies += u64::from(copies);
             self.from[to as usize] = Some(from);
         }
     }

@@ -50,6 +50,27 @@ impl Item {
             }
         }
     }
+
+    /// Returns whether `message` carries the item that was injected at node `origin`.
+    pub(super) fn is_copy(self, origin: PeerId, message: &<Full as Protocol>::Message) -> bool {
+        match (self, message) {
+            (Item::Tags, Message::Swim(swim::Message::Update(update))) => {
+                matches!(update, swim::Update::Alive { record, .. } if record.id() == origin && record.tags().get(KEY).is_some())
+            }
+            (Item::Event, Message::Events(message)) => matches!(message, events::Message::Event { .. }),
+            (Item::Event, Message::Carrier(message)) => message.parcel().is_some(),
+            (Item::Value, Message::Also(message)) => {
+                let deltas = match message {
+                    state::Message::Ack(ack) => &ack.deltas[..],
+                    state::Message::Ack2(ack2) => &ack2.deltas[..],
+                    state::Message::News(delta) => std::slice::from_ref(delta),
+                    _ => &[],
+                };
+                deltas.iter().any(|delta| delta.node == origin && !delta.values.is_empty())
+            }
+            _ => false,
+        }
+    }
 }
 
 impl Injected {
@@ -73,27 +94,6 @@ impl Injected {
                 None => State::Susceptible,
                 Some(_) => State::Infective,
             },
-        }
-    }
-
-    /// Returns whether `message` carries the item.
-    pub(super) fn is_copy(&self, message: &<Full as Protocol>::Message) -> bool {
-        match (self, message) {
-            (Injected::Tags(peer, injected), Message::Swim(swim::Message::Update(update))) => {
-                matches!(update, swim::Update::Alive { incarnation, record } if record.id() == *peer && incarnation >= injected)
-            }
-            (Injected::Event(_), Message::Events(message)) => matches!(message, events::Message::Event { .. }),
-            (Injected::Event(_), Message::Carrier(message)) => message.parcel().is_some(),
-            (Injected::Value(peer), Message::Also(message)) => {
-                let deltas = match message {
-                    state::Message::Ack(ack) => &ack.deltas[..],
-                    state::Message::Ack2(ack2) => &ack2.deltas[..],
-                    state::Message::News(delta) => std::slice::from_ref(delta),
-                    _ => &[],
-                };
-                deltas.iter().any(|delta| delta.node == *peer && !delta.values.is_empty())
-            }
-            _ => false,
         }
     }
 }

@@ -1,4 +1,4 @@
-use super::{Experiment, Setup, Share, State, Subject};
+use super::{Experiment, Setup, Share, State, Subject, message_size};
 use crate::epidemic::One;
 use crate::multicast::Group;
 use bruit_kit::Set;
@@ -72,6 +72,9 @@ impl Subject for DirectMail {
     }
     fn is_send(message: &mail::Message<(), ()>) -> bool {
         matches!(message, mail::Message::Item(..))
+    }
+    fn message_size(message: &mail::Message<(), ()>) -> usize {
+        message_size::mail(message)
     }
     fn copies_sent(&self, mail: &Mail<One>) -> u64 {
         mail.counters().data

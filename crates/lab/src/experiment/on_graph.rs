@@ -2,7 +2,7 @@
 
 use super::{AnySubject, Engine, Estimate, Experiment, Outcome, Setup, Standalone, State, Subject};
 use crate::topology::{Graph, LinkCounters, LinkTraffic, Topology};
-use bruit_proto::{Context, PeerId, Peers};
+use bruit_proto::{Context, PeerId, Peers, Protocol, Wall};
 use bruit_sim::cycles::Overlay;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -48,18 +48,23 @@ impl OnGraph {
 
     /// Runs the experiment. Inlining this would make every calling crate compile all subjects again.
     #[inline(never)]
-    pub(super) fn run(&self, experiment: &Experiment, engine: Engine<'_>) -> (Outcome, Option<LinkTraffic>) {
+    pub(super) fn run(
+        &self,
+        experiment: &Experiment,
+        rehearsed: Option<u32>,
+        engine: Engine<'_>,
+    ) -> (Outcome, Option<LinkTraffic>) {
         let graph = self.topology.graph(experiment.nodes, experiment.seed);
         let is_disconnected = self.topology.edge_list().is_some() && graph.components().sizes.len() > 1;
         // An estimate keeps changing within its component, so averaging is never confined.
         let may_split = (is_disconnected || experiment.crash.is_some()) && !self.standalone.estimates();
         let (outcome, traffic) = match &self.standalone {
-            Standalone::Rumor(subject) => run(subject, graph, may_split, experiment, engine),
-            Standalone::BackedRumor(subject) => run(subject, graph, may_split, experiment, engine),
-            Standalone::AntiEntropy(subject) => run(subject, graph, may_split, experiment, engine),
-            Standalone::PushSum(subject) => run(subject, graph, may_split, experiment, engine),
-            Standalone::PushPull(subject) => run(subject, graph, may_split, experiment, engine),
-            Standalone::FlowUpdating(subject) => run(subject, graph, may_split, experiment, engine),
+            Standalone::Rumor(subject) => run(subject, graph, may_split, experiment, rehearsed, engine),
+            Standalone::BackedRumor(subject) => run(subject, graph, may_split, experiment, rehearsed, engine),
+            Standalone::AntiEntropy(subject) => run(subject, graph, may_split, experiment, rehearsed, engine),
+            Standalone::PushSum(subject) => run(subject, graph, may_split, experiment, rehearsed, engine),
+            Standalone::PushPull(subject) => run(subject, graph, may_split, experiment, rehearsed, engine),
+            Standalone::FlowUpdating(subject) => run(subject, graph, may_split, experiment, rehearsed, engine),
             other => unreachable!("{other:?} is incompatible with a topology"),
         };
         (Outcome { links: Some(traffic.summary()), ..outcome }, Some(traffic))
@@ -83,10 +88,11 @@ fn run<S: Subject>(
     graph: Arc<Graph>,
     may_split: bool,
     experiment: &Experiment,
+    rehearsed: Option<u32>,
     engine: Engine<'_>,
 ) -> (Outcome, LinkTraffic) {
     let restricted = Restricted { subject, links: Rc::new(LinkCounters::new(graph)), may_split };
-    let outcome = restricted.run(experiment, engine);
+    let outcome = restricted.run(experiment, rehearsed, engine);
     (outcome, Rc::into_inner(restricted.links).expect("the engine has been dropped").finish())
 }
 
@@ -169,6 +175,9 @@ impl<S: Subject> Subject for Restricted<'_, S> {
     fn split_graph(&self) -> Option<&Graph> {
         self.may_split.then(|| &**self.links.graph())
     }
+    fn wall_start(&self) -> Wall {
+        self.subject.wall_start()
+    }
     fn node(&self, me: PeerId) -> S::Protocol {
         self.subject.node(me)
     }
@@ -183,6 +192,12 @@ impl<S: Subject> Subject for Restricted<'_, S> {
     }
     fn is_quiet(&self, protocol: &S::Protocol) -> bool {
         self.subject.is_quiet(protocol)
+    }
+    fn is_send(message: &<Self::Protocol as Protocol>::Message) -> bool {
+        S::is_send(message)
+    }
+    fn message_size(message: &<Self::Protocol as Protocol>::Message) -> usize {
+        S::message_size(message)
     }
     fn copies_sent(&self, protocol: &S::Protocol) -> u64 {
         self.subject.copies_sent(protocol)

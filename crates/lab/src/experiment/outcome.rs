@@ -1,4 +1,4 @@
-use super::{Experiment, Subject};
+use super::{Experiment, OriginCopies, Subject};
 use crate::topology::LinkSummary;
 use serde::Serialize;
 
@@ -41,6 +41,9 @@ pub struct Outcome {
     pub traffic: f64,
     /// Messages of any kind received per node.
     pub messages: f64,
+    /// Bytes sent per node, including those of lost messages. Scenarios do not measure it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub bytes: Option<f64>,
     /// Messages sent to nodes that had crashed or left, per node.
     pub wasted: f64,
     /// With anti-entropy as a backup for rumor or mail, the deliveries by anti-entropy per node.
@@ -61,6 +64,9 @@ pub struct Outcome {
     /// On a topology, the traffic per link.
     #[serde(rename = "messages_per_link", skip_serializing_if = "Option::is_none")]
     pub links: Option<LinkSummary>,
+    /// With a root crash, the copies that the origin sent.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub origin_copies: Option<OriginCopies>,
 }
 
 impl Outcome {
@@ -79,6 +85,16 @@ impl Outcome {
     }
 }
 
+/// The traffic that an engine has counted.
+pub(super) struct NetworkTotals {
+    /// Messages received.
+    pub(super) received: u64,
+    /// Messages sent to nodes that were down.
+    pub(super) wasted: u64,
+    /// Bytes sent.
+    pub(super) bytes: u64,
+}
+
 /// The send and repair counters summed over all nodes, including those that left.
 #[derive(Default)]
 pub(super) struct TrafficTotals {
@@ -93,11 +109,18 @@ impl TrafficTotals {
         self.found += subject.repaired(protocol);
     }
 
-    /// Writes the per-node traffic metrics to `outcome`. `unsent` is the number of copies that the origin counted but did not
-    /// transmit because it crashed.
-    pub(super) fn close(&self, outcome: &mut Outcome, experiment: &Experiment, [received, wasted]: [u64; 2], unsent: u64) {
+    /// Subtracts the copies that the origin counted but did not transmit because it crashed.
+    pub(super) fn discard(&mut self, copies: u64) {
+        self.copies_sent -= copies;
+    }
+
+    /// Writes the per-node traffic metrics to `outcome`.
+    pub(super) fn close(&self, outcome: &mut Outcome, experiment: &Experiment, network: NetworkTotals) {
         let per_node = |count: u64| count as f64 / f64::from(experiment.nodes);
-        (outcome.traffic, outcome.found) = (per_node(self.copies_sent - unsent), per_node(self.found));
-        (outcome.messages, outcome.wasted) = (per_node(received), per_node(wasted));
+        outcome.traffic = per_node(self.copies_sent);
+        outcome.found = per_node(self.found);
+        outcome.messages = per_node(network.received);
+        outcome.wasted = per_node(network.wasted);
+        outcome.bytes = Some(per_node(network.bytes));
     }
 }

@@ -1,8 +1,8 @@
-use super::{Experiment, Setup, State, Subject};
+use super::{Experiment, Setup, State, Subject, message_size};
 use crate::epidemic::One;
 use bruit_kit::Set;
 use bruit_proto::{Context, PeerId};
-use bruit_rumor::{Config, Exchange, Rumor, Stop};
+use bruit_rumor::{Config, Exchange, Message, Rumor, Stop};
 use bruit_sim::cycles::{CYCLE, Complete};
 use std::sync::Arc;
 
@@ -97,6 +97,12 @@ impl Subject for RumorMongering {
     }
     fn state(&self, rumor: &Rumor<One>) -> State {
         State::of(rumor.set().has(()), rumor.is_hot(()))
+    }
+    fn is_send(message: &Message<(), ()>) -> bool {
+        matches!(message, Message::Tell(..))
+    }
+    fn message_size(message: &Message<(), ()>) -> usize {
+        message_size::rumor(message)
     }
     fn copies_sent(&self, rumor: &Rumor<One>) -> u64 {
         rumor.counters().told

@@ -1,6 +1,7 @@
 use super::detail::Recording;
+use super::origin_crash::UNLIMITED_COPIES;
 use super::timed::CycleTrace;
-use super::{CATALOG, Crash, Engine, Experiment, FullStack, OnGraph, Outcome, Round, Setup, Standalone};
+use super::{CATALOG, Crash, Engine, Experiment, FullStack, OnGraph, Outcome, Round, Setup, Standalone, hint};
 use crate::topology::LinkTraffic;
 
 /// A validated [`Setup`] that is ready to run.
@@ -22,6 +23,9 @@ impl Runnable {
     pub fn new(setup: &Setup, experiment: &Experiment) -> Result<Runnable, String> {
         let name = setup.name.as_str();
         if !Runnable::names().contains(&name) {
+            if let Some(hint) = hint(name) {
+                return Err(format!("cannot run {name:?} here: {hint}"));
+            }
             let names = CATALOG.map(|entry| entry.name).join(", ");
             return Err(format!("unknown protocol {name:?}: expected one of {names}"));
         }
@@ -32,10 +36,7 @@ impl Runnable {
         if Standalone::NAMES.contains(&name) {
             return Standalone::new(&setup, experiment).map(Runnable::Standalone);
         }
-        match experiment.crash {
-            Some(crash @ Crash::Root { .. }) => Err(crash.unsupported_message(name)),
-            _ => FullStack::new(setup, experiment).map(Runnable::FullStack),
-        }
+        FullStack::new(setup, experiment).map(Runnable::FullStack)
     }
 
     /// Returns the names of all subjects.
@@ -65,15 +66,11 @@ impl Runnable {
         experiment: &Experiment,
         on_cycle: &mut dyn FnMut(&Round, Option<u64>) -> bool,
     ) -> (Outcome, Option<LinkTraffic>) {
-        match self {
-            Runnable::Standalone(standalone) if !self.is_timed(experiment) => {
-                (standalone.subject().run(experiment, Engine::Cycles(&mut |round| on_cycle(round, None))), None)
-            }
-            Runnable::OnGraph(on_graph) if !self.is_timed(experiment) => {
-                on_graph.run(experiment, Engine::Cycles(&mut |round| on_cycle(round, None)))
-            }
-            _ => self.record(experiment, Recording::default(), |trace| on_cycle(&trace.round, Some(trace.hash))),
+        if self.is_timed(experiment) {
+            return self.record(experiment, Recording::default(), |trace| on_cycle(&trace.round, Some(trace.hash)));
         }
+        let rehearsed = self.rehearse(experiment, Engine::Cycles(&mut |_| true));
+        self.run(experiment, rehearsed, Engine::Cycles(&mut |round| on_cycle(round, None)))
     }
 
     /// Runs the experiment as a timed simulation, and records what `recording` selects, unless the nodes are full-stack. Calls
@@ -90,27 +87,74 @@ impl Runnable {
         recording: Recording,
         mut on_cycle: impl FnMut(&CycleTrace) -> bool,
     ) -> (Outcome, Option<LinkTraffic>) {
+        self.record_while(experiment, recording, &|| true, &mut on_cycle)
+    }
+
+    /// Like [`record`](Self::record), and also stops if `is_wanted` returns `false`. Unlike `on_cycle`, it is called during the
+    /// unrecorded run that determines the moment of a root crash.
+    ///
+    /// # Panics
+    /// Panics if there are fewer than two nodes.
+    pub fn record_while(
+        &self,
+        experiment: &Experiment,
+        recording: Recording,
+        is_wanted: &dyn Fn() -> bool,
+        on_cycle: &mut dyn FnMut(&CycleTrace) -> bool,
+    ) -> (Outcome, Option<LinkTraffic>) {
+        let rehearsed = self.rehearse(experiment, Engine::Timed(Recording::default(), &mut |_| is_wanted()));
+        self.run(experiment, rehearsed, Engine::Timed(recording, &mut |trace| is_wanted() && on_cycle(trace)))
+    }
+
+    /// Returns the number of copies that the origin sends without its crash, if a [rehearsal](super::origin_crash) is needed.
+    fn rehearse(&self, experiment: &Experiment, engine: Engine<'_>) -> Option<u32> {
+        if !experiment.has_root_crash() || self.standalone().is_some_and(Standalone::has_send_loop) {
+            return None;
+        }
+        let (outcome, _) = self.run(&experiment.rehearsal(), Some(UNLIMITED_COPIES), engine);
+        outcome.origin_copies.map(|copies| copies.sent)
+    }
+
+    fn run(&self, experiment: &Experiment, rehearsed: Option<u32>, engine: Engine<'_>) -> (Outcome, Option<LinkTraffic>) {
+        match (self, engine) {
+            (Runnable::Standalone(standalone), engine) => (standalone.subject().run(experiment, rehearsed, engine), None),
+            (Runnable::OnGraph(on_graph), engine) => on_graph.run(experiment, rehearsed, engine),
+            (Runnable::FullStack(nodes), Engine::Timed(_, on_cycle)) => (nodes.watch(experiment, rehearsed, on_cycle), None),
+            (Runnable::FullStack(_), Engine::Cycles(_)) => unreachable!("full-stack nodes always run as a timed simulation"),
+        }
+    }
+
+    fn standalone(&self) -> Option<&Standalone> {
         match self {
-            Runnable::Standalone(standalone) => {
-                (standalone.subject().run(experiment, Engine::Timed(recording, &mut on_cycle)), None)
-            }
-            Runnable::OnGraph(on_graph) => on_graph.run(experiment, Engine::Timed(recording, &mut on_cycle)),
-            Runnable::FullStack(full_stack) => (full_stack.watch(experiment, &mut on_cycle), None),
+            Runnable::Standalone(standalone) | Runnable::OnGraph(OnGraph { standalone, .. }) => Some(standalone),
+            Runnable::FullStack(_) => None,
         }
     }
 
     /// Returns a warning if the results of `experiment` are easy to misinterpret.
     pub fn caveat(&self, experiment: &Experiment) -> Option<&'static str> {
-        let crash = matches!(experiment.crash, Some(Crash::Nodes { .. }));
-        (crash && matches!(self, Runnable::Standalone(Standalone::Tree(_)))).then_some(
-            "this tree runs without a failure detector, so nodes below a crashed one stay unreachable with any repair mode; \
-             `events:spread=tree` runs full-stack nodes, where membership reports the crash",
-        )
+        let Standalone::Tree(tree) = self.standalone()? else { return None };
+        match experiment.crash? {
+            Crash::Root { .. } if !tree.is_balanced => Some(
+                "the subtrees of this root differ in size, so the seed decides how many nodes its crash cuts off; \
+                 `tree:balanced=true` makes them equal",
+            ),
+            Crash::Root { .. } if !tree.has_repair() => None,
+            _ => Some(
+                "this tree runs without a failure detector, so nodes below a crashed one stay unreachable with any repair mode; \
+                 `events:spread=tree` runs full-stack nodes, where membership reports the crash",
+            ),
+        }
+    }
+
+    /// Returns whether this is anti-entropy among nodes that store nothing but the new item.
+    pub fn reconciles_single_item(&self) -> bool {
+        matches!(self.standalone(), Some(Standalone::AntiEntropy(subject)) if subject.has_single_item())
     }
 
     /// Returns whether the item is an average, in which case outcomes have an [error](Outcome::error).
     pub fn estimates(&self) -> bool {
-        matches!(self, Runnable::Standalone(standalone) | Runnable::OnGraph(OnGraph { standalone, .. }) if standalone.estimates())
+        self.standalone().is_some_and(Standalone::estimates)
     }
 
     /// Returns whether `experiment` runs as a timed simulation. Full-stack nodes and tree aggregation always do.

@@ -43,7 +43,7 @@ impl Standalone {
     pub(super) fn new(setup: &Setup, experiment: &Experiment) -> Result<Standalone, String> {
         let standalone = match setup.name.as_str() {
             "rumor" => rumor(setup.clone(), experiment),
-            "antientropy" => Reconciliation::new(setup.clone()).map(Standalone::AntiEntropy),
+            "antientropy" => Reconciliation::new(setup.clone())?.fitting(experiment.nodes).map(Standalone::AntiEntropy),
             "mail" => mail(setup.clone(), experiment),
             "tree" => SpanningTree::new(setup.clone()).map(Standalone::Tree),
             "flood" => Flooding::new(setup.clone(), experiment).map(Standalone::Flood),
@@ -54,13 +54,17 @@ impl Standalone {
             other => Err(format!("{other} is not a standalone protocol: expected one of {}", Standalone::NAMES.join(", "))),
         }?;
         match experiment.crash {
-            Some(crash @ Crash::Root { .. }) if !standalone.has_send_loop() => Err(crash.unsupported_message(&setup.name)),
+            Some(crash @ Crash::Root { .. }) if standalone.estimates() => Err(format!(
+                "invalid crash {crash}: {} computes an average of all nodes, so no root sends an item; use a percentage of the \
+                 nodes and a cycle, such as 20%@5",
+                setup.name
+            )),
             _ => Ok(standalone),
         }
     }
 
     /// Returns whether the origin sends the item to its recipients in a loop.
-    fn has_send_loop(&self) -> bool {
+    pub(super) fn has_send_loop(&self) -> bool {
         matches!(self, Standalone::Mail(_) | Standalone::BackedMail(_) | Standalone::Tree(_))
     }
 

@@ -1,6 +1,6 @@
 use super::Experiment;
 use crate::topology::{Graph, LinkCounters};
-use bruit_proto::{Context, PeerId, Peers, Protocol};
+use bruit_proto::{Context, PeerId, Peers, Protocol, Wall};
 use bruit_sim::cycles::Overlay;
 use std::rc::Rc;
 
@@ -61,6 +61,10 @@ pub trait Subject {
     fn split_graph(&self) -> Option<&Graph> {
         None
     }
+    /// Returns the wall-clock time at which the item is injected.
+    fn wall_start(&self) -> Wall {
+        Wall(0)
+    }
     /// Creates the protocol instance of node `me`.
     fn node(&self, me: PeerId) -> Self::Protocol;
     /// Injects the item at the origin.
@@ -87,9 +91,14 @@ pub trait Subject {
     fn parent(&self, _me: PeerId, _origin: PeerId, _peers: &dyn Peers) -> Option<PeerId> {
         None
     }
-    /// Returns whether a message belongs to the send loop of the origin.
+    /// Returns whether a message is a copy of the item that counts towards a root crash. If the protocol has a send loop, only
+    /// the messages of that loop count.
     fn is_send(_: &<Self::Protocol as Protocol>::Message) -> bool {
         false
+    }
+    /// Returns the encoded size of a message in bytes, without a packet's envelope. By default, no bytes are counted.
+    fn message_size(_: &<Self::Protocol as Protocol>::Message) -> usize {
+        0
     }
     /// Returns how often a node received the item from backup anti-entropy instead of the primary protocol.
     fn repaired(&self, _: &Self::Protocol) -> u64 {

@@ -13,10 +13,10 @@ use super::on_graph::is_confined;
 use super::population::Population;
 use super::recorder::Recorder;
 use super::true_average::TrueAverage;
-use super::{Experiment, Outcome, Round, Subject, TrafficTotals};
-use bruit_proto::{PeerId, Protocol, Time};
+use super::{Experiment, NetworkTotals, OriginCrash, Outcome, Round, Subject, TrafficTotals};
+use bruit_proto::{Protocol, Time};
 use bruit_sim::cycles::{CYCLE, Overlay};
-use bruit_sim::{CrashMidSend, Observer, Solo};
+use bruit_sim::{Observer, Solo};
 
 /// The state code of a slot whose node has crashed or left.
 pub const CRASHED: u8 = 3;
@@ -71,6 +71,7 @@ pub struct CycleTrace {
 pub(super) fn watch<S: Subject>(
     subject: &S,
     experiment: &Experiment,
+    rehearsed: Option<u32>,
     recording: Recording,
     on_cycle: &mut dyn FnMut(&CycleTrace) -> bool,
 ) -> Outcome {
@@ -86,18 +87,21 @@ pub(super) fn watch<S: Subject>(
         record: Recorder::new(n),
         detail,
         wasted: 0,
+        bytes: 0,
         has_finished: false,
     };
-    let node = |i: u32| subject.node(PeerId(u64::from(i) + 1));
-    let mid_send = experiment.mid_send(subject, &overlay);
+    let ids = overlay.ids();
+    let node = |i: u32| subject.node(ids.id(i));
+    let origin_crash = OriginCrash::of_subject(subject, &overlay, experiment, rehearsed);
     let mut solo = Solo::with_overlay(experiment.seed, links, overlay, 1, node);
+    solo.set_wall_start(subject.wall_start());
     let mut population = Population::new(experiment);
     for slot in population.departed() {
         solo.set_up(slot, false);
         watcher.record.crash(0, slot);
     }
-    if let Some(mid_send) = mid_send {
-        solo.arm(mid_send);
+    if let Some(crash) = origin_crash {
+        solo.arm(crash.fault(S::is_send));
     }
     solo.command_observed(&mut watcher, experiment.origin(), |protocol, cx| subject.begin(protocol, cx));
     let (mut outcome, mut received, mut totals) = (Outcome::default(), 0, TrafficTotals::default());
@@ -120,23 +124,27 @@ pub(super) fn watch<S: Subject>(
             trace.detail = Detail { average: watcher.true_average.value(), ..detail.take() };
         }
         outcome.record(&trace.round);
+        let has_settled = solo.now().0 > watcher.record.changed_us + longest;
         outcome.over = experiment.is_over::<S>(&trace.round, || {
             let mut nodes = (0..n).zip(solo.protocols());
-            nodes.all(|(i, node)| !solo.is_up(i) || subject.is_quiet(node)) && solo.now().0 > watcher.record.changed_us + longest
+            nodes.all(|(i, node)| !solo.is_up(i) || subject.is_quiet(node)) && has_settled
         });
-        if let Some(graph) = subject.split_graph().filter(|_| solo.now().0 > watcher.record.changed_us + longest) {
+        if rehearsed.is_some() && trace.round.informed() == 0 && experiment.churn_ppm == 0 {
+            // The item is not lost while the last copies from the crashed origin may be in flight.
+            outcome.over &= has_settled;
+        }
+        if let Some(graph) = subject.split_graph().filter(|_| has_settled) {
             outcome.over |= is_confined::<S>(graph, |node| solo.is_up(node).then(|| subject.state(solo.protocol(node))));
         }
         let must_stop = !on_cycle(&trace) || cycle >= experiment.horizon;
         if finished.is_none() && (must_stop || outcome.over) {
             watcher.record.delays.write_to(&mut outcome);
             solo.protocols().for_each(|protocol| totals.add(subject, protocol));
-            totals.close(
-                &mut outcome,
-                experiment,
-                [received, watcher.wasted],
-                solo.mid_send().map_or(0, CrashMidSend::suppressed),
-            );
+            if let Some((crash, fault)) = origin_crash.zip(solo.mid_send()) {
+                totals.discard(fault.suppressed());
+                outcome.origin_copies = Some(crash.copies(fault.completed()));
+            }
+            totals.close(&mut outcome, experiment, NetworkTotals { received, wasted: watcher.wasted, bytes: watcher.bytes });
             (finished, watcher.has_finished) = (Some(outcome), true);
         }
         if must_stop || finished.is_some() && cycle >= recording.until {
@@ -150,10 +158,10 @@ pub(super) fn watch<S: Subject>(
 
 /// Returns each node's edge to its parent, if the subject uses a tree.
 fn tree_edges<S: Subject>(subject: &S, experiment: &Experiment, overlay: &S::Overlay) -> Vec<EdgeChange> {
-    let id = |node: u32| PeerId(u64::from(node) + 1);
+    let ids = overlay.ids();
     let edge = |node: u32| {
-        let parent = subject.parent(id(node), id(experiment.origin()), &overlay.view(node))?;
-        Some(EdgeChange { at_us: 0, node, peer: parent.0 as u32 - 1, added: true })
+        let parent = subject.parent(ids.id(node), ids.id(experiment.origin()), &overlay.view(node))?;
+        Some(EdgeChange { at_us: 0, node, peer: ids.index(parent) as u32, added: true })
     };
     (0..experiment.slots()).filter_map(edge).collect()
 }
@@ -172,6 +180,8 @@ struct Watcher<'a, S> {
     detail: Option<Detail>,
     /// The number of messages sent to nodes that were down.
     wasted: u64,
+    /// The encoded size of all messages sent.
+    bytes: u64,
     /// Whether the experiment has finished, and the run continues only for the recording.
     has_finished: bool,
 }
@@ -214,6 +224,10 @@ impl<S: Subject> Observer<S::Protocol> for Watcher<'_, S> {
 
     fn crashed(&mut self, at: Time, node: u32) {
         self.record.crash(at.0, node);
+    }
+
+    fn sending(&mut self, messages: &[<S::Protocol as Protocol>::Message]) {
+        self.bytes += messages.iter().map(S::message_size).sum::<usize>() as u64;
     }
 
     fn sent(&mut self, at: Time, from: u32, to: u32, arrives: Option<Time>) {

@@ -1,10 +1,14 @@
-use super::{Experiment, Setup, State, Subject};
+mod members;
+
+use super::{Experiment, Setup, State, Subject, message_size};
 use crate::epidemic::One;
 use bruit_kit::Set;
 use bruit_multicast::tree::{Config, Message};
 use bruit_multicast::{Build, Repair, Root, Tree};
 use bruit_proto::{Context, PeerId, Peers};
-use bruit_sim::cycles::{CYCLE, Complete};
+use bruit_sim::NodeIds;
+use bruit_sim::cycles::CYCLE;
+use members::Members;
 use std::sync::Arc;
 
 /// The default number of cycles between acknowledgements. A round trip takes two.
@@ -19,8 +23,15 @@ const DEFAULT_SESSIONS: u32 = 5;
 ///
 /// The settings are `fan-out`, `burst` (sends per node per cycle) and `repair`: none, ack with `every`, or nak with `session`
 /// and `sessions`. Times are in cycles.
+///
+/// The tree divides the ring of ids. By default the ids are consecutive, so the root has two children unless it is the first or
+/// the last node: one for the nodes before it, and one for those after it. With `balanced`, the ids are spread evenly, which
+/// gives the root `fan-out` subtrees of equal size.
 #[derive(Clone, Debug)]
-pub struct SpanningTree(Arc<Config>);
+pub struct SpanningTree {
+    config: Arc<Config>,
+    pub(super) is_balanced: bool,
+}
 
 impl SpanningTree {
     /// Parses the settings, with defaults from [`Config::new`].
@@ -31,10 +42,32 @@ impl SpanningTree {
         let config = Config::new(Build::Computed(Root::Origin));
         let fan_out = setup.take("fan-out")?.unwrap_or(config.fan_out);
         let (pace, repair) = (setup.pace()?, repair(&mut setup)?);
+        let is_balanced = setup.take("balanced")?.unwrap_or(false);
         setup.finish()?;
         let config = Config { fan_out, pace, repair, ..config };
         config.check().map_err(|invalid| invalid.to_string())?;
-        Ok(SpanningTree(Arc::new(config)))
+        Ok(SpanningTree { config: Arc::new(config), is_balanced })
+    }
+
+    /// Returns whether lost copies are retransmitted.
+    pub(super) fn has_repair(&self) -> bool {
+        self.config.repair != Repair::None
+    }
+}
+
+/// Makes `balanced=true` the default of the trees in `setups`, if they are compared with an epidemic protocol under a root crash.
+/// The crash would otherwise cut off a part of the tree whose size depends only on the seed.
+///
+/// Commands with only trees and direct mail are left unchanged, so that their stored results remain reproducible.
+pub fn balance_trees(setups: &mut [Setup], experiment: &Experiment) {
+    let has_epidemic = setups.iter().any(|setup| !["mail", "tree"].contains(&setup.name.as_str()));
+    if !has_epidemic || !experiment.has_root_crash() {
+        return;
+    }
+    for setup in setups {
+        if setup.name == "tree" && setup.settings().all(|(key, _)| key != "balanced") {
+            setup.set("balanced", "true").expect("the key is not set");
+        }
     }
 }
 
@@ -60,14 +93,15 @@ fn repair(setup: &mut Setup) -> Result<Repair, String> {
 
 impl Subject for SpanningTree {
     type Protocol = Tree<One>;
-    type Overlay = Complete;
+    type Overlay = Members;
     const HOP_BY_HOP: bool = true;
 
-    fn overlay(&self, experiment: &Experiment) -> Complete {
-        Complete(experiment.slots())
+    fn overlay(&self, experiment: &Experiment) -> Members {
+        let nodes = experiment.slots();
+        Members { nodes, ids: if self.is_balanced { NodeIds::spread(nodes) } else { NodeIds::CONSECUTIVE } }
     }
     fn node(&self, me: PeerId) -> Tree<One> {
-        Tree::new(me, Arc::clone(&self.0), One::default()).expect("the settings were validated")
+        Tree::new(me, Arc::clone(&self.config), One::default()).expect("the settings were validated")
     }
     fn begin(&self, tree: &mut Tree<One>, cx: &mut Context<'_, Tree<One>>) {
         tree.publish(cx, ());
@@ -86,6 +120,9 @@ impl Subject for SpanningTree {
     }
     fn is_send(message: &Message<()>) -> bool {
         matches!(message, Message::Data(..))
+    }
+    fn message_size(message: &Message<()>) -> usize {
+        message_size::tree(message)
     }
     fn copies_sent(&self, tree: &Tree<One>) -> u64 {
         tree.counters().data + tree.counters().repairs

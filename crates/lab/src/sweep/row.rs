@@ -60,12 +60,16 @@ pub struct Row {
     /// On a topology, the traffic per link. It is not one of the fixed columns.
     #[serde(skip)]
     pub links: Option<LinkSummary>,
+    /// Bytes sent per node. Files do not store it.
+    #[serde(skip)]
+    pub bytes: Option<f64>,
 }
 
 impl Row {
     pub(super) fn new(sweep: &Sweep, run: u64, cell: &Cell, outcome: &Outcome) -> Row {
         let Experiment { nodes, seed, loss_ppm, crash, churn_ppm, cut, latency, horizon } = cell.experiment;
-        let Outcome { residue, traffic, messages, wasted, found, t50, t99, last, error, cycles, over, links } = *outcome;
+        let Outcome { residue, traffic, messages, wasted, found, t50, t99, last, error, cycles, over, links, bytes, .. } =
+            *outcome;
         Row {
             sweep: sweep.name().to_owned(),
             run,
@@ -93,6 +97,7 @@ impl Row {
             replay: cell.experiment.lasting(cycles).command(&cell.setup),
             shard: None,
             links,
+            bytes,
         }
     }
 
@@ -139,7 +144,22 @@ impl Row {
 
     /// Returns the results of the run.
     pub fn outcome(&self) -> Outcome {
-        let Row { residue, traffic, messages, wasted, found, t50, t99, last, error, cycles, over, links, .. } = *self;
-        Outcome { residue, traffic, messages, wasted, found, t50, t99, last, error, cycles, over, links }
+        let Row { residue, traffic, messages, wasted, found, t50, t99, last, error, cycles, over, links, bytes, .. } = *self;
+        Outcome {
+            residue,
+            traffic,
+            messages,
+            wasted,
+            found,
+            t50,
+            t99,
+            last,
+            error,
+            cycles,
+            over,
+            links,
+            bytes,
+            origin_copies: None,
+        }
     }
 }

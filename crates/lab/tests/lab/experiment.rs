@@ -8,13 +8,13 @@ use std::collections::BTreeMap;
 
 pub(super) const FAULT_FREE: Experiment = Experiment::new(300, 7);
 
-fn rounds(setup: &str, experiment: &Experiment) -> (Vec<Round>, Outcome) {
+pub(super) fn rounds(setup: &str, experiment: &Experiment) -> (Vec<Round>, Outcome) {
     let mut rounds = Vec::new();
     let outcome = run(&setup.parse().expect("well formed"), experiment, |round| rounds.push(*round));
     (rounds, outcome.expect("valid setup"))
 }
 
-fn outcome(setup: &str, experiment: &Experiment) -> Outcome {
+pub(super) fn outcome(setup: &str, experiment: &Experiment) -> Outcome {
     rounds(setup, experiment).1
 }
 
@@ -154,9 +154,9 @@ fn root_crash_mid_send_causes_partial_delivery() {
             assert_eq!(rounds(setup, &Experiment { crash, ..FAULT_FREE }).1.residue, residue, "{setup} {crash:?}");
         }
     }
-    for setup in ["rumor", "antientropy", "rumor:sync-every=3", "push-sum"] {
+    for setup in ["aggregate", "push-sum", "flow-updating:topology=ring"] {
         let refused = run(&setup.parse().expect("well formed"), &half, |_| panic!("an invalid setup must not run"));
-        assert!(refused.is_err_and(|error| error.contains("crash root@50%") && error.contains("only mail and tree do")));
+        assert!(refused.is_err_and(|error| error.contains("crash root@50%") && error.contains("computes an average")));
     }
 }
 
@@ -328,13 +328,12 @@ fn latency_and_seed_apply_to_full_stack_nodes() {
 }
 
 #[test]
-fn full_stack_rejects_large_clusters_and_root_crashes() {
+fn full_stack_rejects_large_clusters() {
     let invalid = |world: &Experiment| {
         run(&Setup::new("events"), world, |_| panic!("an invalid setup must not run")).expect_err("the experiment is rejected")
     };
     let many = invalid(&Experiment { nodes: 2_001, ..FAULT_FREE });
     assert_eq!(many, "too many nodes for events, in which each node tracks all others: use at most 2000");
-    assert!(invalid(&Experiment { crash: Some(Crash::Root { ppm: 1 }), ..SMALL }).contains("events has no send loop"));
 }
 
 #[test]
@@ -469,6 +468,8 @@ mod catalog {
             ("hunt", _) => "connections=2,hunt=2",
             ("burst", _) => "burst=2",
             ("fan-out", _) => "fan-out=2",
+            ("balanced", _) => "balanced=true",
+            ("items", _) => "items=10",
             ("live", _) => "live=2",
             ("accuracy", _) => "accuracy=0.1%",
             other => panic!("no example of {other:?}"),

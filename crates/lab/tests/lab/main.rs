@@ -6,6 +6,7 @@
 mod antientropy;
 mod article;
 mod bench;
+mod bytes;
 mod case;
 mod check;
 mod compare;
@@ -24,6 +25,7 @@ mod overload;
 mod paper;
 mod plot;
 mod recording;
+mod root_crash;
 mod rounds;
 mod shrink;
 mod solo;

@@ -1,0 +1,60 @@
+//! The encoded sizes of messages whose item has no contents.
+//!
+//! To save memory, most subjects simulate the item as `()`. So that the bytes of all subjects are comparable, their messages are
+//! measured as if they carried the item of anti-entropy: an eight-byte key with a version and an empty value.
+
+use crate::antientropy::backed::{Id, Item};
+use crate::antientropy::item;
+use bruit_multicast::{mail, tree};
+use bruit_proto::{Wire, varint_size};
+use bruit_rumor as rumor;
+
+const TAG_SIZE: usize = 1;
+const HOP_COUNT_SIZE: usize = 1;
+
+/// Returns the item to disseminate.
+pub(super) fn the_item() -> Item {
+    item(1, 1)
+}
+
+/// Returns the size of a message that carries the item and a hop count.
+pub(super) fn forwarded_item() -> usize {
+    TAG_SIZE + HOP_COUNT_SIZE + the_item().size()
+}
+
+/// Returns the size of a rumor message. Its [`Wire::size`] would allocate a buffer each time.
+pub(super) fn rumor<I, T>(message: &rumor::Message<I, T>) -> usize {
+    use rumor::Message::{Accept, Ask, Busy, Call, Have, Heard, Known, Tell, Want};
+    match message {
+        Tell(..) => forwarded_item(),
+        Heard(..) | Want(_) => TAG_SIZE + the_item().version.size(),
+        Have(_, counter) | Known(_, counter) => TAG_SIZE + the_item().version.size() + varint_size(u64::from(*counter)),
+        Ask | Call | Accept | Busy => TAG_SIZE,
+    }
+}
+
+/// Returns the size of a direct mail message.
+pub(super) fn mail<I, T>(message: &mail::Message<I, T>) -> usize {
+    let filled: mail::Message<Id, Item> = match message {
+        mail::Message::Item(_, wants_ack) => mail::Message::Item(the_item(), *wants_ack),
+        mail::Message::Got(_) => mail::Message::Got(the_item().version),
+    };
+    filled.size()
+}
+
+/// Returns the size of a tree multicast message.
+pub(super) fn tree(message: &tree::Message<()>) -> usize {
+    use tree::Message::{Data, Full, Join, Nak, Part, Repair, Report, Session, Welcome};
+    let filled = match message.clone() {
+        Data(key, seq, hop, ()) => Data(key, seq, hop, the_item()),
+        Repair(key, seq, hop, (), left) => Repair(key, seq, hop, the_item(), left),
+        Session(key, highest, round, hop) => Session(key, highest, round, hop),
+        Report(key, report, is_reply) => Report(key, report, is_reply),
+        Nak(key, seq, hops, left) => Nak(key, seq, hops, left),
+        Join => Join,
+        Welcome(path) => Welcome(path),
+        Full(peer) => Full(peer),
+        Part => Part,
+    };
+    filled.size()
+}
