@@ -1,20 +1,20 @@
 // The forms for the protocols, the cluster and the display. Each change applies immediately.
 
 import { byId, h, say } from "../page/dom.js";
+import { selectProtocol, selectTopology, setCrash, setParameter } from "./edits.js";
 import { Form } from "./form.js";
 import { formatSetup, parseSetup, PROTOCOLS, protocolOf } from "./protocols.js";
-import { PANES, parseCrash, parseCut, parseRootCrash, setups } from "./settings.js";
+import { defaultUntil, PANES, parseCrash, parseCut, parseRootCrash, setups } from "./settings.js";
 
+/** @import {Edit} from "./edits.js" */
 /** @import {Field} from "./form.js" */
-/** @import {Settings} from "./settings.js" */
+/** @import {PaneName, Settings} from "./settings.js" */
 
-/** @typedef {(changes: Partial<Settings>) => void} Change */
+/** @typedef {(edit: Edit) => void} Change */
 
 const LATENCIES = ["1ms", "50ms", "20ms..80ms", "300ms..500ms", "exponential:1ms+50ms", "log-normal:1ms+50ms", "regions"];
 const NODE_COUNTS = ["4", "10", "30", "100", "300", "1000", "3000", "10000", "30000", "100000"];
 const MODELS = ["ring", "grid", "small-world", "scale-free"];
-/** The most nodes that the server accepts with a topology. */
-const MAX_GRAPH_NODES = 2_000;
 const CYCLE_INPUT = { type: "number", min: 1, max: 1000 };
 
 export class Controls {
@@ -45,17 +45,18 @@ export class Controls {
         this.#protocols[i].show(`${headings[i]}: ${parseSetup(settings[pane]).name}`, protocolFields(pane, settings, change));
     });
     say(this.#second, beside ? "Stop comparing" : "Compare with another");
-    this.#second.onclick = () => change({ beside: beside ? "" : variantOf(setup), third: "" });
+    this.#second.onclick = () => change({ changes: { beside: beside ? "" : variantOf(setup), third: "" } });
     say(this.#third, third ? "Remove the third" : "Add a third");
-    this.#third.onclick = () => change({ third: third ? "" : beside });
+    this.#third.onclick = () => change({ changes: { third: third ? "" : beside } });
     this.#third.hidden = !beside && !third;
     const isScripted = setups(settings).some((setup) => protocolOf(setup).scenario);
-    const hasFaults = settings.crash || settings.cut || parseFloat(settings.churn) > 0;
+    const hasFaults = settings.crash || settings.cut || settings.until || parseFloat(settings.churn) > 0;
     const faults = isScripted && !hasFaults ? [] : faultFields(settings, change);
     this.#cluster.show("Cluster and faults", [
       ...topologyFields(settings, change, this.#onFile),
       ...clusterFields(settings, change),
       ...faults,
+      { ...bound("horizon", settings, change), label: "Stop at cycle (horizon)", input: CYCLE_INPUT, size: "full" },
     ]);
     this.#display.show("Display", displayFields(settings, change));
   }
@@ -68,16 +69,13 @@ function variantOf(setup) {
   return formatSetup(name, values);
 }
 
-/** @param {typeof PANES[number]} pane @param {Settings} settings @param {Change} change @returns {Field[]} */
+/** @param {PaneName} pane @param {Settings} settings @param {Change} change @returns {Field[]} */
 function protocolFields(pane, settings, change) {
   const { name, values } = parseSetup(settings[pane]);
-  const select = (/** @type {string} */ protocol) => {
-    const { scenario, sendLoop, onGraph } = protocolOf(protocol);
-    const crash = parseRootCrash(settings.crash) && !sendLoop ? "" : settings.crash;
-    const kept = new Map([...values].filter(([key]) => onGraph && key === "topology"));
-    change({ crash, topology: onGraph ? settings.topology : "", ...scenario, [pane]: formatSetup(protocol, kept) });
-  };
+  const select = (/** @type {string} */ protocol) => change(selectProtocol(settings, pane, protocol));
   const parameters = protocolOf(name).parameters.filter(({ when }) => !when || when(values));
+  // A URL can set parameters that the form does not offer.
+  const unlisted = [...values].filter(([key]) => parameters.every((parameter) => parameter.key !== key));
   return [
     { id: `${pane}-protocol`, label: "Protocol", value: name, options: Object.keys(PROTOCOLS), size: "wide", apply: select },
     ...parameters.map(({ key, label, initial, options, max, wide }) => ({
@@ -87,7 +85,15 @@ function protocolFields(pane, settings, change) {
       options,
       input: { type: "number", min: 1, max },
       size: wide ? /** @type {const} */ ("wide") : undefined,
-      apply: (/** @type {string} */ value) => change({ [pane]: formatSetup(name, new Map(values).set(key, value)) }),
+      apply: (/** @type {string} */ value) => change(setParameter(settings, pane, { key, value })),
+    })),
+    ...unlisted.map(([key, value = ""]) => ({
+      id: `${pane}-other-${key}`,
+      label: key,
+      value,
+      input: { type: "text" },
+      size: /** @type {const} */ ("half"),
+      apply: (/** @type {string} */ value) => change(setParameter(settings, pane, { key, value })),
     })),
   ];
 }
@@ -101,7 +107,7 @@ function protocolFields(pane, settings, change) {
 const bound = (id, settings, change) => ({
   id,
   value: settings[id],
-  apply: (/** @type {string} */ value) => change({ [id]: value }),
+  apply: (/** @type {string} */ value) => change({ changes: { [id]: value } }),
 });
 
 /**
@@ -127,15 +133,7 @@ function slider(id, label, value, max, apply) {
 /** @param {Settings} settings @param {Change} change @param {(file: File) => void} onFile @returns {Field[]} */
 function topologyFields(settings, change, onFile) {
   if (!settings.topology && !setups(settings).every((setup) => protocolOf(setup).onGraph)) return [];
-  const apply = (/** @type {string} */ topology) => {
-    const withoutTopology = PANES.map((pane) => {
-      const { name, values } = parseSetup(settings[pane]);
-      values.delete("topology");
-      return [pane, formatSetup(name, values)];
-    });
-    const limits = topology ? { churn: "0%", nodes: Number(settings.nodes) > MAX_GRAPH_NODES ? "1000" : settings.nodes } : {};
-    change({ ...Object.fromEntries(withoutTopology), ...limits, topology });
-  };
+  const apply = (/** @type {string} */ topology) => change(selectTopology(settings, topology));
   const isPerPane = setups(settings).some((setup) => parseSetup(setup).values.has("topology"));
   const value = isPerPane ? "set for each pane" : settings.topology;
   /** @type {Field} */
@@ -167,7 +165,7 @@ function clusterFields(settings, change) {
     ...(settings.topology === "file" ? [] : [nodes]),
     { ...bound("seed", settings, change), label: "Seed", input: { type: "number", min: 0 }, size: "half" },
     { ...bound("latency", settings, change), label: "Latency", options: LATENCIES, size: "full" },
-    slider("loss", "Loss", settings.loss, 90, (value) => change({ loss: `${value}%` })),
+    slider("loss", "Loss", settings.loss, 90, (value) => change({ changes: { loss: `${value}%` } })),
   ];
 }
 
@@ -181,12 +179,13 @@ function faultFields(settings, change) {
   const valueOf = (/** @type {string} */ id) => /** @type {HTMLInputElement} */ (byId(id)).value;
   const applyCrash = () => {
     const share = valueOf("crash-share");
-    if (Number(share) > 0) change({ crash: `${share}%@${valueOf("crash-after")}` });
-    else if (!root && settings.crash) change({ crash: "" });
+    if (Number(share) > 0) change(setCrash(settings, `${share}%@${valueOf("crash-after")}`));
+    else if (!root && settings.crash) change({ changes: { crash: "" } });
   };
   const applyCut = () => {
     const [from, to] = [valueOf("cut-from"), valueOf("cut-to")];
-    if ((from === "") === (to === "")) change({ cut: from && `${from}..${to}` });
+    if (from && to) change({ changes: { cut: `${from}..${to}` } });
+    else if (settings.cut) change({ changes: { cut: "" } });
   };
   /** @type {Field} */
   const rootCrash = {
@@ -195,21 +194,27 @@ function faultFields(settings, change) {
     value: root,
     options: [
       ["", "never"],
+      ["10", "10% of its sends"],
       ["25", "25% of its sends"],
       ["50", "50% of its sends"],
       ["75", "75% of its sends"],
     ],
     size: "full",
-    apply: (value) => change({ crash: value && `root@${value}%` }),
+    apply: (value) => change(setCrash(settings, value && `root@${value}%`)),
   };
   return [
-    slider("churn", "Churn per cycle", settings.churn, 10, (value) => change({ churn: `${value}%` })),
+    slider("churn", "Churn per cycle", settings.churn, 10, (value) => change({ changes: { churn: `${value}%` } })),
     { ...slider("crash-share", "Crash", share, 90, applyCrash), size: "wide" },
     { id: "crash-after", label: "after cycle", value: after, input: { ...CYCLE_INPUT, min: 0 }, apply: applyCrash },
-    ...(root || setups(settings).every((setup) => protocolOf(setup).sendLoop) ? [rootCrash] : []),
+    ...(root || setups(settings).every((setup) => protocolOf(setup).view !== "average") ? [rootCrash] : []),
     { id: "cut-from", label: "Partition at cycle", value: from, input: CYCLE_INPUT, size: "half", apply: applyCut },
     { id: "cut-to", label: "Heal at cycle", value: to, input: CYCLE_INPUT, size: "half", apply: applyCut },
-    { ...bound("until", settings, change), label: "Keep running until cycle", input: CYCLE_INPUT, size: "full" },
+    {
+      ...bound("until", settings, change),
+      label: "Keep running until cycle",
+      input: { ...CYCLE_INPUT, placeholder: defaultUntil(settings) },
+      size: "full",
+    },
   ];
 }
 

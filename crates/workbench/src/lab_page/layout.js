@@ -31,7 +31,7 @@ export const MAX_NAMED_NODES = 32;
 /** The maximum number of leaves of a tree that is drawn from the top down. A larger one is drawn in circles. */
 const MAX_LAYERED_LEAVES = 60;
 /** The maximum number of nodes that are arranged by infection. More would overlap. */
-const MAX_INFECTION_NODES = 3_000;
+export const MAX_INFECTION_NODES = 3_000;
 /** The upper end of the values that an averaging experiment gives to its nodes. */
 export const MAX_VALUE = 100;
 
@@ -44,7 +44,7 @@ export function chooseLayout(trace, view, snapshot, byInfection) {
   const start = trace.snapshotAt(0);
   const edges = start.edgePairs();
   if (start.estimates.length > 0 && !topology) return byEstimate(nodes, start.estimates);
-  if (byInfection && view.arrows && nodes <= MAX_INFECTION_NODES) return infectionTree(trace);
+  if (byInfection && view.arrows && nodes <= MAX_INFECTION_NODES) return infectionTree(trace, view.name === "tree" ? edges : []);
   if (topology) return byTopology(nodes, topology);
   if (edges.length > 0 && view.name === "tree") return tree(nodes, edges, snapshot.edgePairs());
   if (edges.length > 0) return fitted("graph", embed(nodes, edges), 0.15, 2.4);
@@ -116,9 +116,10 @@ function tree(nodes, initialEdges, edges) {
 /**
  * Puts the origin in the centre, and each node one circle beyond the node that infected it.
  * @param {Trace} trace
+ * @param {Pairs} treeEdges The edges of a multicast tree. A node that is never infected stays next to its parent in it.
  * @returns {Layout}
  */
-function infectionTree({ nodes, infections }) {
+function infectionTree({ nodes, infections }, treeEdges) {
   /** @type {Pairs} */
   const edges = [];
   // Requiring an earlier infection of the parent rules out cycles.
@@ -127,6 +128,7 @@ function infectionTree({ nodes, infections }) {
     if (infected.has(from)) edges.push([to, from]);
     infected.add(to);
   }
+  edges.push(...treeEdges.filter(([child]) => !infected.has(child)));
   return fitted("infection", radial(layers(nodes, edges)), 0.15);
 }
 

@@ -4,10 +4,11 @@ import { byId, h, say, set } from "../page/dom.js";
 import { Meter } from "../page/meter.js";
 import { startTheme } from "../page/theme.js";
 import { Controls } from "./controls.js";
+import { ineffectiveSettings } from "./edits.js";
 import { Pane } from "./pane.js";
 import { Playhead } from "./playhead.js";
 import { PRESETS } from "./presets.js";
-import { faultTimes, findPreset, formatQuery, parseQuery, runUrl, setups, withChanges } from "./settings.js";
+import { describeConditions, faultTimes, findPreset, formatQuery, parseQuery, runUrl, setups, withChanges } from "./settings.js";
 import { CYCLE } from "./snapshot.js";
 import { EdgeFile } from "./topology.js";
 import { Transport } from "./transport.js";
@@ -18,7 +19,7 @@ const meter = new Meter();
 const playhead = new Playhead();
 /** Whether an animation frame has been requested. A page on which nothing moves or loads requests none. */
 let isFrameRequested = false;
-let settings = parseQuery(location.search);
+let { settings } = parseQuery(location.search);
 /** @type {Pane[]} */
 const panes = [];
 const transport = new Transport(playhead, () => {
@@ -26,11 +27,13 @@ const transport = new Transport(playhead, () => {
 });
 const edgeFile = new EdgeFile();
 const controls = new Controls(
-  (changes) => {
+  ({ changes, notes = [] }) => {
+    // A new history entry lets the user undo a change that had side effects.
+    if (notes.length > 0) history.pushState(null, "", location.href);
     save(changes);
-    showSettings();
+    showSettings(notes);
   },
-  (file) => edgeFile.read(file).then(showSettings),
+  (file) => edgeFile.read(file).then(() => showSettings([])),
 );
 const presetLinks = PRESETS.map(({ name, title }) => h("a", { href: `?preset=${name}`, click: followLink }, title));
 
@@ -46,20 +49,25 @@ function followLink(event) {
   if (event.ctrlKey || event.metaKey || event.shiftKey || event.altKey) return;
   event.preventDefault();
   history.pushState(null, "", /** @type {HTMLAnchorElement} */ (event.currentTarget).href);
-  openLocation();
+  openLocation(settings.preset ? [] : ["The preset has replaced all your settings. Go back in the browser to restore them."]);
 }
 
-/** Shows the settings and the playback position of the current URL. */
-function openLocation() {
-  settings = parseQuery(location.search);
-  playhead.speed = Number(settings.speed) > 0 ? Number(settings.speed) : 1;
-  playhead.seek(Number(settings.at) * CYCLE || 0);
+/** Shows the settings and the playback position of the current URL. @param {string[]} notes */
+function openLocation(notes) {
+  const parsed = parseQuery(location.search);
+  settings = parsed.settings;
+  playhead.speed = Number(settings.speed);
+  playhead.seek(Number(settings.at) * CYCLE);
   playhead.playing = settings.at === "";
-  showSettings();
+  showSettings([...notes, ...parsed.notes]);
 }
 
-/** Updates the explanation and the controls, and starts the runs that have changed. */
-function showSettings() {
+/**
+ * Updates the explanation and the controls, and starts the runs that have changed.
+ * @param {string[]} notes The side effects of the latest change.
+ */
+function showSettings(notes) {
+  say(byId("notice"), [...notes, ...ineffectiveSettings(settings)].join(" "));
   const preset = findPreset(settings.preset);
   presetLinks.forEach((link, i) => set(link, "aria-current", PRESETS[i] === preset && "page"));
   say(byId("explanation"), preset?.explanation ?? "Custom settings. Choose a preset above for a run with an explanation.");
@@ -105,7 +113,9 @@ function showStatus(isLoading) {
   set(byId("banner"), "hidden", problems.length === 0);
   say(byId("banner"), problems.join("; "));
   const nodes = settings.topology === "file" ? (panes[0].trace?.nodes ?? 0) : settings.nodes;
-  say(byId("summary"), errors.size > 0 ? "not run" : `${nodes} nodes, seed ${settings.seed || 1}${isLoading ? ", running" : ""}`);
+  const summary = [`${nodes} nodes`, `seed ${settings.seed || 1}`, ...describeConditions(settings)];
+  if (isLoading) summary.push("running");
+  say(byId("summary"), errors.size > 0 ? "not run" : summary.join(", "));
 }
 
 function invalidate() {
@@ -114,9 +124,9 @@ function invalidate() {
 }
 
 byId("presets").append(...presetLinks);
-window.addEventListener("popstate", openLocation);
+window.addEventListener("popstate", () => openLocation([]));
 window.addEventListener("resize", invalidate);
 // The timeline and the speed are not updated while they have the focus.
 window.addEventListener("focusout", requestFrame);
 startTheme(invalidate);
-openLocation();
+openLocation([]);

@@ -38,7 +38,10 @@ export class Pane {
   #picture = h("div", { class: "picture" });
   #title = h("h2", {});
   #hash = h("code", { class: "hash", title: "Hash of all nodes' states at the end of each cycle" });
-  #outcome = h("p", { class: "outcome" });
+  #result = h("strong", {});
+  #details = h("span", {});
+  #outcome = h("p", { class: "outcome" }, this.#result, this.#details);
+  #caveat = h("p", { class: "caveat" });
   #command = h("code", { class: "command", tabindex: 0, title: "Equivalent command line", hidden: true });
   #chart;
   #transport;
@@ -57,7 +60,7 @@ export class Pane {
     this.#sizes = new ResizeObserver(onResize);
     for (const { element } of [this.#stage, this.#chart]) this.#sizes.observe(element);
     const header = h("header", { class: "head" }, this.#title, this.#hash);
-    const parts = [header, this.#legend.element, this.#picture, this.#outcome, this.#chart.element, this.#command];
+    const parts = [header, this.#legend.element, this.#picture, this.#outcome, this.#caveat, this.#chart.element, this.#command];
     this.element = h("section", { class: "pane" }, ...parts);
   }
 
@@ -96,7 +99,7 @@ export class Pane {
     for (const part of [this.element, this.#stage.element]) set(part, "aria-label", setupTitle(setup));
     say(this.#title, setupTitle(setup));
     set(this.#title, "title", setup);
-    for (const part of [this.#hash, this.#outcome, this.#command]) say(part, "");
+    for (const part of [this.#hash, this.#result, this.#details, this.#caveat, this.#command]) say(part, "");
     this.#command.hidden = this.#chart.element.hidden = true;
     this.#stage.clear();
     this.#legend.clear();
@@ -126,8 +129,11 @@ export class Pane {
     snapshot.advance(trace, at);
     say(this.#hash, hex(trace.hashAt(snapshot)));
     set(this.#hash, "data-cycle", snapshot.cycle);
-    say(this.#outcome, summarize(view, trace, view.name === "average" || isEndless(this.#setup)));
+    const [result, ...details] = summarize(view, trace, view.name === "average" || isEndless(this.#setup));
+    say(this.#result, result);
+    say(this.#details, details.map((phrase) => ` · ${phrase}`).join(""));
     set(this.element, "data-topology", trace.topology?.name);
+    say(this.#caveat, trace.caveat && `Note: ${trace.caveat.replaceAll("`", "")}.`);
     say(this.#command, trace.command);
     set(this.#command, "hidden", trace.command === "");
     set(this.#chart.element, "hidden", false);

@@ -16,6 +16,23 @@ const SLOW = "300ms..500ms";
 /** @type {Preset[]} */
 export const PRESETS = [
   {
+    name: "why-gossip",
+    title: "Why gossip",
+    explanation:
+      "Each sender crashes after half of the copies that it would have sent, so direct mail and the tree miss half of the " +
+      "nodes. Gossip reaches all or nearly all, because no node depends on one path, but it sends many more messages and is " +
+      "slower than the tree.",
+    settings: {
+      setup: "mail",
+      beside: "tree:balanced=true,fan-out=4",
+      third: "rumor:exchange=push,k=3",
+      nodes: "81",
+      crash: "root@50%",
+      latency: SLOW,
+      layout: "infection",
+    },
+  },
+  {
     name: "direct-mail",
     title: "Direct mail",
     explanation:

@@ -18,7 +18,9 @@
  * @typedef {object} Protocol
  * @property {Parameter[]} parameters
  * @property {ViewName} [view] The default is `epidemic`.
- * @property {boolean} [sendLoop] Whether the origin sends in a loop, in which it can crash.
+ * @property {boolean} [sendLoop] Whether the origin sends to a fixed list of recipients, instead of random peers.
+ * @property {boolean} [fullStack] Whether it runs in complete nodes.
+ * @property {Record<string, string>} [initial] The parameters that are set when the user selects it.
  * @property {boolean} [onGraph] Whether it can run on a topology.
  * @property {Partial<Settings>} [scenario] For a scripted run, which injects its own faults: the settings that suit it.
  */
@@ -58,7 +60,14 @@ const ALIASES = new Map([
   ["anti-entropy", "antientropy"],
   ["direct-mail", "mail"],
 ]);
-const NO_FAULTS = { crash: "", churn: "0%", cut: "" };
+/** The headings of the protocols whose names are abbreviated. */
+const TITLES = new Map([
+  ["rumor", "gossip (rumor)"],
+  ["antientropy", "anti-entropy"],
+  ["mail", "direct mail"],
+]);
+/** The settings that all scenarios start with. Their scripts and timeouts assume a short latency. */
+const SCRIPTED = { crash: "", churn: "0%", cut: "", until: "", latency: "20ms..80ms" };
 
 /** @type {Record<string, Protocol>} */
 export const PROTOCOLS = {
@@ -94,6 +103,7 @@ export const PROTOCOLS = {
         options: ["full", "recent", "peel-back", "merkle", "sketch"],
         wide: true,
       },
+      { key: "items", label: "Old items", initial: "0", options: ["0", "10", "100", "1000"] },
     ],
   },
   mail: {
@@ -104,13 +114,19 @@ export const PROTOCOLS = {
       { ...BACKUP, wide: true },
     ],
   },
-  tree: { view: "tree", sendLoop: true, parameters: TREE },
+  tree: {
+    view: "tree",
+    sendLoop: true,
+    initial: { balanced: "true" },
+    parameters: [{ key: "balanced", label: "Balanced", initial: "false", options: BOOLEAN }, ...TREE],
+  },
   flood: { parameters: [{ key: "fan-out", label: "Fan-out", initial: "4", max: 35 }] },
   "push-sum": AVERAGING,
   "push-pull-averaging": AVERAGING,
   "flow-updating": AVERAGING,
   aggregate: { ...AVERAGING, onGraph: false },
   events: {
+    fullStack: true,
     parameters: [
       {
         key: "spread",
@@ -121,20 +137,21 @@ export const PROTOCOLS = {
       },
     ],
   },
-  membership: { parameters: [{ key: "gossip", label: "Gossip", initial: "true", options: BOOLEAN }] },
+  membership: { fullStack: true, parameters: [{ key: "gossip", label: "Gossip", initial: "true", options: BOOLEAN }] },
   "endpoint-state": {
+    fullStack: true,
     parameters: [
       { key: "spread", label: "Eager push", initial: "true", options: BOOLEAN },
       { key: "live", label: "Peers/round", initial: "1", max: 3 },
     ],
   },
-  "tree-repair": { view: "tree", parameters: TREE, scenario: { ...NO_FAULTS, nodes: "40" } },
-  "syn-ack": { view: "exchange", parameters: [], scenario: { ...NO_FAULTS, nodes: "4" } },
-  "swim-crash": { view: "detection", parameters: [], scenario: { ...NO_FAULTS, nodes: "16" } },
+  "tree-repair": { view: "tree", parameters: TREE, scenario: { ...SCRIPTED, nodes: "40" } },
+  "syn-ack": { view: "exchange", parameters: [], scenario: { ...SCRIPTED, nodes: "4" } },
+  "swim-crash": { view: "detection", parameters: [], scenario: { ...SCRIPTED, nodes: "16" } },
   "overlay-healing": {
     view: "overlay",
     parameters: [{ key: "fail", label: "Crashes", initial: "70%", options: ["30%", "50%", "70%", "80%", "90%", "95%"] }],
-    scenario: { ...NO_FAULTS, nodes: "150" },
+    scenario: { ...SCRIPTED, nodes: "150" },
   },
 };
 
@@ -181,6 +198,7 @@ export function setupTitle(setup) {
   const { name, values } = parseSetup(setup);
   const [exchange, repair] = [values.get("exchange"), values.get("repair")];
   const variant = exchange ?? (repair === "none" ? "no repair" : repair?.toUpperCase());
-  const others = [...values].filter(([key]) => !["exchange", "repair", "topology"].includes(key)).map((pair) => pair.join(" "));
-  return [name, values.get("topology"), variant, ...others].filter(Boolean).join(", ");
+  const others = [...values].filter(([key]) => !["exchange", "repair", "topology"].includes(key));
+  const labels = others.map(([key, value]) => (value === "true" ? key : `${key} ${value}`));
+  return [TITLES.get(name) ?? name, values.get("topology"), variant, ...labels].filter(Boolean).join(", ");
 }

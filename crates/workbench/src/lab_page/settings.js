@@ -30,6 +30,7 @@ import { CYCLE } from "./snapshot.js";
 
 /** The settings that select a protocol, one for each pane. */
 export const PANES = /** @type {const} */ (["setup", "beside", "third"]);
+/** @typedef {typeof PANES[number]} PaneName */
 /** The settings that all panes send to the server. */
 const SHARED = /** @type {const} */ ([
   "topology",
@@ -47,7 +48,7 @@ const SHARED = /** @type {const} */ ([
 const ENDLESS_UNTIL = "30";
 
 /** @type {Settings} */
-const DEFAULTS = {
+export const DEFAULTS = {
   preset: "",
   setup: "rumor:exchange=push,k=3",
   beside: "",
@@ -68,6 +69,34 @@ const DEFAULTS = {
   speed: "1",
 };
 const NAMES = /** @type {(keyof Settings)[]} */ (Object.keys(DEFAULTS));
+/**
+ * The checks of the settings that the server does not validate.
+ * @type {Partial<Record<keyof Settings, (value: string) => boolean>>}
+ */
+const IS_VALID = {
+  layout: (value) => ["", "infection"].includes(value),
+  chart: (value) => ["", "states", "messages"].includes(value),
+  at: (value) => Number.isFinite(Number(value)) && Number(value) >= 0,
+  speed: (value) => Number.isFinite(Number(value)) && Number(value) > 0,
+};
+
+/** Returns the names of the settings for all panes that differ from their defaults. @param {Settings} settings */
+export function nonDefault(settings) {
+  const names = /** @type {const} */ ([...SHARED, "layout", "chart", "speed"]);
+  return names.filter((name) => settings[name] !== "" && settings[name] !== DEFAULTS[name]);
+}
+
+/** Formats a setting as in "loss 5%". @param {Settings} settings @param {keyof Settings} name */
+export const describe = (settings, name) => `${name} ${settings[name]}`;
+
+/** Describes the faults, the latency and the horizon, where they differ from their defaults. @param {Settings} settings */
+export function describeConditions(settings) {
+  const names = nonDefault(settings).filter((name) => ["loss", "latency", "crash", "churn", "cut", "horizon"].includes(name));
+  return names.map((name) => describe(settings, name));
+}
+
+/** Returns the value of `until` that applies if it is not set. @param {Settings} settings */
+export const defaultUntil = (settings) => (setups(settings).some(isEndless) ? ENDLESS_UNTIL : "");
 
 /** @param {string} name */
 export const findPreset = (name) => PRESETS.find((preset) => preset.name === name);
@@ -84,11 +113,33 @@ export function withChanges(settings, changes) {
   return [...PANES, ...SHARED].every((name) => changed[name] === settings[name]) ? changed : { ...changed, preset: "" };
 }
 
-/** Parses a query string. An empty one selects the first preset. @param {string} query */
+/**
+ * Parses a query string. An empty one selects the first preset. The notes list what is ignored, and what a custom run inherits.
+ * @param {string} query @returns {{settings: Settings, notes: string[]}}
+ */
 export function parseQuery(query) {
-  const given = new URLSearchParams(query);
-  const base = baseSettings(given.size === 0 ? PRESETS[0].name : (given.get("preset") ?? ""));
-  return withChanges(base, Object.fromEntries(NAMES.map((name) => [name, given.get(name) ?? base[name]])));
+  const parameters = new URLSearchParams(query);
+  /** @type {Partial<Settings>} */
+  const given = {};
+  const ignored = [];
+  for (const [key, value] of parameters) {
+    const name = NAMES.find((name) => name === key);
+    if (!name) ignored.push(`${key}=${value} (unknown setting)`);
+    else if (name in given) ignored.push(`${key}=${value} (given twice)`);
+    else if (IS_VALID[name]?.(value) === false) ignored.push(`${key}=${value} (invalid value)`);
+    else given[name] = value;
+  }
+  const preset = parameters.size === 0 ? PRESETS[0].name : (given.preset ?? "");
+  const settings = withChanges(baseSettings(preset), given);
+  const notes = [];
+  if (settings.preset !== preset) {
+    const inherited = nonDefault(settings).filter((name) => !(name in given));
+    if (!findPreset(preset)) ignored.push(`preset=${preset} (unknown preset)`);
+    if (inherited.length > 0) notes.push(`From the preset: ${inherited.map((name) => describe(settings, name)).join(", ")}.`);
+  }
+  if (ignored.length > 0) notes.push(`Ignored in the URL: ${ignored.join(", ")}.`);
+  // The panes are filled from the left.
+  return { settings: settings.beside ? settings : { ...settings, beside: settings.third, third: "" }, notes };
 }
 
 /** Formats the settings that differ from their preset or from the defaults. @param {Settings} settings */
@@ -103,7 +154,7 @@ export const setups = (settings) => PANES.filter((pane) => pane === "setup" || s
 
 /** Returns the URL that streams one pane's run. @param {Settings} settings @param {string} setup */
 export function runUrl(settings, setup) {
-  const all = { ...settings, until: settings.until || (setups(settings).some(isEndless) ? ENDLESS_UNTIL : "") };
+  const all = { ...settings, until: settings.until || defaultUntil(settings) };
   const shared = SHARED.filter((name) => all[name] !== "").map((name) => [name, all[name]]);
   return `/v1/lab/run?${new URLSearchParams([["setup", setup], ...shared])}`;
 }

@@ -35,6 +35,8 @@ const POINTS_PER_CYCLE = 20;
  * @property {number} residue
  * @property {number} traffic
  * @property {number} messages
+ * @property {number} [bytes]
+ * @property {{sent: number, planned: number}} [origin_copies]
  * @property {number | null} t50
  * @property {number | null} t99
  * @property {number} last
@@ -51,6 +53,8 @@ export class Trace {
   cycles = [];
   /** @type {Outcome | null} */
   outcome = null;
+  /** A warning about the outcome, or empty. */
+  caveat = "";
   /** The numbers of susceptible, infective and removed nodes, by time in cycles. @type {Series[]} */
   counts = [[], [], []];
   /** The first infection of each node, in order of time. @type {Infection[]} */

@@ -102,6 +102,9 @@ export class Transport {
     const isMoving = playing && at < end;
     say(this.#play, isMoving ? "❚❚" : "▶");
     set(this.#play, "aria-label", isMoving ? "Pause" : "Play");
+    if (![...this.#speed.options].some(({ value }) => value === String(speed))) {
+      this.#speed.append(h("option", { value: speed }, `${speed}×`));
+    }
     if (document.activeElement !== this.#speed) this.#speed.value = String(speed);
     set(this.#range, "max", end);
     if (document.activeElement !== this.#range || isMoving) this.#range.value = String(at);

@@ -73,18 +73,24 @@ function milestones(t50, t99, state) {
 }
 
 /** @param {Outcome} outcome */
-function disseminationSummary({ residue, traffic, messages, t50, t99 }) {
+function disseminationSummary({ residue, traffic, messages, bytes, origin_copies: origin, t50, t99 }) {
   const copies = traffic > 0 ? `${traffic.toFixed(1)} copies and ` : "";
-  return [`${percent(residue)} missed`, `${copies}${messages.toFixed(1)} messages per node`, ...milestones(t50, t99)];
+  const size = bytes === undefined ? "" : ` (${Math.round(bytes).toLocaleString("en")} bytes)`;
+  return [
+    `${percent(residue)} missed`,
+    ...(origin ? [`the sender sent ${origin.sent} of ${origin.planned} copies`] : []),
+    `${copies}${messages.toFixed(1)} messages per node${size}`,
+    ...milestones(t50, t99),
+  ];
 }
 
 /**
- * Describes the progress or the outcome of a run.
+ * Describes the progress or the outcome of a run, in phrases. The main result comes first.
  * @param {View} view @param {Trace} trace @param {boolean} isEndless Whether the protocol keeps sending after it has converged.
  */
 export function summarize(view, trace, isEndless) {
   const { outcome, end } = trace;
-  if (!outcome) return `running: cycle ${Math.max(0, end / CYCLE)}`;
+  if (!outcome) return [`running: cycle ${Math.max(0, end / CYCLE)}`];
   const ending = !outcome.over ? "stopped" : isEndless && outcome.residue === 0 ? "converged" : "finished";
-  return [...view.summary(outcome, trace), ...topologySummary(trace), `${ending} after ${outcome.cycles} cycles`].join(" · ");
+  return [...view.summary(outcome, trace), ...topologySummary(trace), `${ending} after ${outcome.cycles} cycles`];
 }

@@ -24,6 +24,7 @@ const CASES = [
   ["loss", { setup: "rumor:exchange=pull,k=4", nodes: "500", loss: "10%" }],
   ["another latency", { setup: "rumor:k=2", nodes: "2000", latency: "log-normal:1ms+300ms", seed: "4" }],
   ["a crash", { setup: "rumor:exchange=push,k=4,feedback=false", nodes: "400", crash: "30%@6" }],
+  ["a crash of the sender", { setup: "rumor", nodes: "50", crash: "root@50%", loss: "5%" }],
   ["churn", { setup: "rumor:k=1,sync-every=10", nodes: "300", churn: "1%", horizon: "30" }],
   ["a partition", { setup: "rumor:exchange=push-pull,stop=coin,k=4", nodes: "600", cut: "3..9", seed: "11", latency: "regions" }],
   ["an event on full protocol stacks", { setup: "events:spread=tree", nodes: "100", loss: "20%", crash: "10%@1" }],
@@ -158,7 +159,6 @@ test("changed settings apply immediately, and the URL reproduces the page", asyn
 
 test("a root crash, churn and background anti-entropy can be selected", async () => {
   const page = await ready({ setup: "rumor", nodes: "100", horizon: "20" });
-  assert.equal(await page.locator("#crash-root").count(), 0, "a rumor has no send loop for the root to crash in");
   await page.selectOption("#setup-protocol", "mail");
   await page.selectOption("#setup-sync-every", "5");
   await page.selectOption("#crash-root", "50");
@@ -178,6 +178,59 @@ test("anti-entropy keeps running after it has converged, and a scenario gets set
   await page.selectOption("#setup-protocol", "swim-crash");
   await waitForRuns(page);
   assert.match(await page.locator(".outcome").textContent(), /^15 nodes list it as dead/);
+  assertNoErrors(page);
+});
+
+const notice = (page) => page.locator("#notice").textContent();
+
+test("a change of protocol keeps the crash where it applies, reports its side effects, and can be undone", async () => {
+  const page = await ready({ preset: "direct-mail" });
+  assert.equal(await notice(page), "");
+  await page.selectOption("#setup-protocol", "rumor");
+  assert.match(await notice(page), /^Removed .*: burst=4\. Kept: nodes 61, latency 300ms\.\.500ms, crash root@50%, until 12,/);
+  await page.locator(".command", { hasText: /gossip .*--crash root@50%/ }).waitFor();
+  await page.selectOption("#setup-protocol", "push-sum");
+  assert.match(await notice(page), /^Changed for push-sum: crash from root@50% to none\..* does not apply to: push-sum\.$/);
+  await page.goBack();
+  await page.locator("#summary", { hasText: "crash root@50%" }).waitFor();
+  await page.selectOption("#setup-protocol", "overlay-healing");
+  assert.match(await notice(page), /latency from 300ms\.\.500ms to 20ms\.\.80ms, nodes from 61 to 150\./);
+  await page.click('[href="?preset=average"]');
+  assert.match(await notice(page), /^The preset has replaced all your settings/);
+  assert.equal(new URL(page.url()).search, "?preset=average");
+  assertNoErrors(page);
+});
+
+test("a control that changes another setting reports it", async () => {
+  const page = await ready({ setup: "rumor:k=2", nodes: "30", crash: "10%@2", churn: "1%", horizon: "5" });
+  await page.selectOption("#crash-root", "50");
+  assert.equal(await notice(page), "A run has one crash, so root@50% replaces 10%@2.");
+  await page.selectOption("#topology", "ring");
+  assert.equal(await notice(page), "Changed for this topology: churn from 1% to 0%.");
+  await page.selectOption("#setup-stop", "linked");
+  assert.equal(await notice(page), "No longer set: k=2.");
+  await page.click("#beside");
+  assert.equal(await notice(page), "");
+  await page.selectOption("#beside-protocol", "tree");
+  assert.match(await notice(page), /^Changed for tree, in all panes: topology from ring to none\./);
+  await page.selectOption("#beside-balanced", "false");
+  await page.locator(".caveat", { hasText: "the subtrees of this root differ in size" }).waitFor();
+  assertNoErrors(page);
+});
+
+test("every setting of a URL is shown in a control or reported", async () => {
+  const query = "preset=average&setup=rumor:reset=false&horizon=9&speed=3&los=5&seed=2&seed=3&chart=pie&at=0";
+  const page = await browser.visit(`${running.page}/?${query}`);
+  await waitForRuns(page);
+  assert.equal(
+    await notice(page),
+    "From the preset: nodes 100, until 20. " +
+      "Ignored in the URL: los=5 (unknown setting), seed=3 (given twice), chart=pie (invalid value).",
+  );
+  const values = ["#setup-other-reset", "#horizon", "#transport select"].map((control) => page.inputValue(control));
+  assert.deepEqual(await Promise.all(values), ["false", "9", "3"]);
+  await shot(page, "lab-notice");
+  assert.deepEqual(await violations(page), []);
   assertNoErrors(page);
 });
 
@@ -224,11 +277,11 @@ for (const colorScheme of ["light", "dark"]) {
 }
 
 test("the manual's screenshot explains the states, and its fields line up", async () => {
-  const page = await browser.visit(address({ preset: "push-pull", at: "8.05" }), { viewport: { width: 1500, height: 900 } });
+  const page = await browser.visit(address({ preset: "why-gossip", at: "30" }), { viewport: { width: 1500, height: 900 } });
   await waitForRuns(page, 3);
   await page.locator("#terms", { hasText: "removed one has the update" }).waitFor();
   const top = async (id) => (await page.locator(`label[for="${id}"]`).boundingBox()).y;
-  assert.equal(await top("setup-k"), await top("setup-stop"));
+  assert.equal(await top("third-k"), await top("third-stop"));
   assert.equal(await top("crash-share"), await top("crash-after"));
   await illustrate(page, "lab-page");
 });

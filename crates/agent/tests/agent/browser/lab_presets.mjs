@@ -34,6 +34,19 @@ const axisLabels = (page) => page.locator(".plot").first().locator(".axis text")
 
 /** The number of panes and the check of each preset. `streams` holds the cycles of each run that the page requested. */
 const PRESETS = {
+  "why-gossip": [
+    3,
+    async (page) => {
+      const [, earlyTree, earlyGossip] = await panesAt(page, 2);
+      assert.ok(earlyTree.s < earlyGossip.s, "the tree is faster");
+      const [mail, tree, gossip] = await panesAt(page);
+      for (const pane of [mail, tree, gossip]) {
+        assert.deepEqual([pane.down, figure(pane, /sent (\d+) of/)], [1, Math.floor(figure(pane, /of (\d+) copies/) / 2)]);
+      }
+      assert.deepEqual([mail.s, tree.s], [40, 40]);
+      assert.ok(gossip.s <= 3 && messages(gossip) > 10 * Math.max(messages(mail), messages(tree)), gossip.outcome);
+    },
+  ],
   "direct-mail": [
     1,
     async (page) => {
@@ -194,7 +207,7 @@ for (const [index, [name, [panes, check]]] of Object.entries(PRESETS).entries())
 
 test("the page opens on the first preset, and these tests and docs/gossip.md cover all presets", async () => {
   const page = await browser.visit(`${server.page}/`);
-  await waitForRuns(page);
+  await waitForRuns(page, 3);
   const links = await page.locator("#presets a").evaluateAll((all) => all.map((link) => link.getAttribute("href")));
   assert.deepEqual(
     links,

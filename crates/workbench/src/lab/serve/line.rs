@@ -81,6 +81,9 @@ impl<'a> From<&'a ExchangeMessage> for Delivery<'a> {
 #[derive(Serialize)]
 struct End<'a> {
     outcome: &'a Outcome,
+    /// A warning, if the outcome is easy to misinterpret.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    caveat: Option<&'a str>,
 }
 
 pub(super) fn head(setup: &Setup, experiment: &Experiment, command: &str) -> String {
@@ -112,8 +115,8 @@ pub(super) fn cycle(trace: &CycleTrace) -> String {
     })
 }
 
-pub(super) fn end(outcome: &Outcome) -> String {
-    line(&End { outcome })
+pub(super) fn end(outcome: &Outcome, caveat: Option<&str>) -> String {
+    line(&End { outcome, caveat })
 }
 
 fn line(value: &impl Serialize) -> String {

@@ -44,22 +44,27 @@ pub(super) async fn run(
 
 /// Runs the request and sends its lines until the receiver is dropped. Sends one error instead if the setup is invalid.
 fn simulate(request: &RunRequest, lines: &mpsc::Sender<Result<String, String>>) {
-    if let Err(error) = try_simulate(request, |line| lines.blocking_send(Ok(line)).is_ok()) {
+    if let Err(error) = try_simulate(request, lines) {
         let _ = lines.blocking_send(Err(error));
     }
 }
 
-/// Runs a scenario or an experiment, until it ends or `send` returns `false`.
-fn try_simulate(request: &RunRequest, send: impl Fn(String) -> bool) -> Result<(), String> {
+/// Runs a scenario or an experiment, until it ends or the receiver is dropped.
+fn try_simulate(request: &RunRequest, lines: &mpsc::Sender<Result<String, String>>) -> Result<(), String> {
+    let send = |line| lines.blocking_send(Ok(line)).is_ok();
     let RunRequest { setup, experiment, recording } = request;
     let scenario = Scenario::new(setup, experiment)?;
     let command = if scenario.is_some() { String::new() } else { experiment.command(setup) };
     let mut on_cycle =
         |trace: &CycleTrace| (trace.round.cycle > 0 || send(line::head(setup, experiment, &command))) && send(line::cycle(trace));
-    let outcome = match scenario {
-        Some(scenario) => scenario.run(experiment, &mut on_cycle),
-        None => Runnable::new(setup, experiment)?.record(experiment, *recording, on_cycle).0,
+    let end = match scenario {
+        Some(scenario) => line::end(&scenario.run(experiment, &mut on_cycle), None),
+        None => {
+            let runnable = Runnable::new(setup, experiment)?;
+            let (outcome, _) = runnable.record_while(experiment, *recording, &|| !lines.is_closed(), &mut on_cycle);
+            line::end(&outcome, runnable.caveat(experiment))
+        }
     };
-    send(line::end(&outcome));
+    send(end);
     Ok(())
 }
