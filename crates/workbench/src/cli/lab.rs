@@ -9,7 +9,7 @@ mod sweep;
 
 use super::seed;
 use bruit_lab::article::CLAIMS;
-use bruit_lab::experiment::{Churn, Crash, Experiment, Horizon, Latency, Partition, Setup, Share};
+use bruit_lab::experiment::{Churn, Crash, Experiment, Horizon, Latency, Partition, Setup, Share, hint};
 use clap::builder::PossibleValuesParser;
 use clap::{Args, Subcommand};
 use std::path::PathBuf;
@@ -46,6 +46,7 @@ pub(crate) enum Lab {
     /// Compare protocols or failure detectors under the same faults.
     ///
     /// Prints one line per protocol, or compares the failure detectors swim and phi on the same crash.
+    #[command(after_help = protocol::figures())]
     Compare(CompareOptions),
     /// Run every combination of the given settings.
     ///
@@ -67,7 +68,7 @@ pub(crate) enum Lab {
     Paper(PaperOptions),
     /// Serve a web page that animates simulations.
     ///
-    /// Shows one protocol on thousands of nodes, message by message, or two protocols side by side.
+    /// Shows one protocol on thousands of nodes, message by message, or up to three side by side.
     Serve(ServeOptions),
 }
 
@@ -111,7 +112,7 @@ pub(crate) enum LabRun {
 pub(crate) struct RunOptions {
     /// One of the commands above with its settings, such as gossip:k=2,exchange=pull. See `lab run COMMAND --help` for the
     /// settings.
-    #[arg(required = true)]
+    #[arg(required = true, value_parser = setup)]
     pub(crate) setup: Option<Setup>,
     #[command(flatten)]
     pub(crate) world: WorldOptions,
@@ -120,6 +121,12 @@ pub(crate) struct RunOptions {
     pub(crate) step: bool,
     #[arg(long, help = LINKS_HELP)]
     pub(crate) links: bool,
+}
+
+/// Parses a setup. A name that another command shows is rejected here, so that its hint precedes any error in the options.
+fn setup(text: &str) -> Result<Setup, String> {
+    let setup: Setup = text.parse()?;
+    hint(&setup.name).map_or(Ok(setup), |hint| Err(hint.to_owned()))
 }
 
 /// The simulated environment: cluster size, faults and latency.
@@ -135,8 +142,11 @@ pub(crate) struct WorldOptions {
     /// The message loss, in percent.
     #[arg(long, default_value = "0")]
     pub(crate) loss: Share,
-    /// Crash a percentage of the nodes after a cycle, as in 20%@5. With direct mail and trees, root@50% crashes the sender after
-    /// that percentage of its sends.
+    /// Crash a percentage of the nodes after a cycle, as in 20%@5, or the origin after a percentage of its sends, as in root@50%.
+    ///
+    /// With root@50%, the origin crashes after half of the copies of the item that it would otherwise send, rounded down. For
+    /// direct mail and trees, that is half of its recipients. For other protocols, the same run without the crash counts the
+    /// copies.
     #[arg(long, value_name = "SHARE@CYCLE|root@SHARE")]
     pub(crate) crash: Option<Crash>,
     /// The percentage of nodes that leave in each cycle, from 0 to 10. The same number of new nodes join. Departed nodes are

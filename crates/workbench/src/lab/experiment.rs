@@ -5,7 +5,7 @@ use crate::lab::memory;
 use crate::lab::topology::{self, Prepared, TopologyReport};
 use crate::output;
 use anyhow::Result;
-use bruit_lab::experiment::{Experiment, Outcome, Round, Runnable, Setup, Share};
+use bruit_lab::experiment::{Experiment, OriginCopies, Outcome, Round, Runnable, Setup, Share};
 use bruit_lab::topology::LinkTraffic;
 use serde::Serialize;
 use std::process::ExitCode;
@@ -110,8 +110,9 @@ pub(crate) fn compare(setups: &[Setup], environment: &Environment, links: bool, 
     let estimates = runs.iter().any(|run| run.runnable.estimates());
     if format == Format::Text {
         println!("{}", world(&runs[0].experiment));
-        let error = if estimates { "   error" } else { "" };
-        println!("{:width$}  residue  traffic messages  wasted   t50    t99   last cycles{error}", "");
+        let error = if estimates { "    error" } else { "" };
+        let origin = if environment.experiment.has_root_crash() { "  origin sent" } else { "" };
+        println!("{:width$}  residue  traffic messages    bytes  wasted    t50    t99   last cycles{origin}{error}", "");
     }
     let (mut cut_off, mut topologies) = (Vec::new(), Vec::new());
     for (run, name) in runs.iter().zip(&names) {
@@ -131,8 +132,16 @@ pub(crate) fn compare(setups: &[Setup], environment: &Environment, links: bool, 
         let caveats = runs.iter().zip(&names).filter_map(|(run, name)| Some((name, run.runnable.caveat(&run.experiment)?)));
         caveats.for_each(|(name, caveat)| println!("{name}: {caveat}"));
         cut_off.iter().for_each(|(name, note)| println!("{name}: {note}"));
+        if compares_methods_on_single_item(&runs) {
+            println!("these nodes store only the new item: add items=1000 to each anti-entropy to see what checksums save");
+        }
     }
     Ok(output::exit_code(cut_off.is_empty()))
+}
+
+/// Returns whether a method of anti-entropy was chosen for nodes with so little data that listing all of it is cheapest.
+fn compares_methods_on_single_item(runs: &[Prepared]) -> bool {
+    runs.iter().any(|run| run.runnable.reconciles_single_item() && run.setup.settings().any(|(key, _)| key == "compare"))
 }
 
 /// Prints the traffic per link of each named run, below a description of its graph unless that is the same as the previous one.
@@ -179,6 +188,16 @@ fn format_cycles(cycles: Option<f64>) -> String {
     cycles.map_or("never".to_owned(), |cycles| if cycles.fract() == 0.0 { cycles.to_string() } else { format!("{cycles:.3}") })
 }
 
+/// Formats the bytes per node.
+fn format_bytes(outcome: &Outcome) -> String {
+    outcome.bytes.map_or("-".to_owned(), |bytes| format!("{bytes:.0}"))
+}
+
+/// Formats the copies that the origin sent before its crash, as in "4 of 8".
+fn format_copies(OriginCopies { sent, planned }: OriginCopies) -> String {
+    format!("{sent} of {planned}")
+}
+
 /// Formats a relative error as a percentage.
 fn percent(error: f64) -> String {
     format!("{:.4}%", error * 100.0)
@@ -187,8 +206,11 @@ fn percent(error: f64) -> String {
 /// Prints the results of a run.
 pub(crate) fn print(outcome: &Outcome) {
     let Outcome { residue, traffic, messages, wasted, found, t50, t99, last, error, cycles, .. } = *outcome;
-    println!("residue {residue:.5}  traffic {traffic:.3}  messages {messages:.3} per node");
+    println!("residue {residue:.5}  traffic {traffic:.3}  messages {messages:.3}  bytes {} per node", format_bytes(outcome));
     println!("t50 {}  t99 {}  last {}  of {cycles} cycles", format_cycles(t50), format_cycles(t99), format_cycles(Some(last)));
+    if let Some(copies) = outcome.origin_copies {
+        println!("the origin sent {} copies", format_copies(copies));
+    }
     if wasted > 0.0 {
         println!("{wasted:.3} messages per node were sent to departed nodes");
     }
@@ -218,9 +240,9 @@ fn columns(outcome: &Outcome, estimates: bool) -> String {
     let error = if estimates { format!(" {:>8}", error.map_or("-".into(), percent)) } else { String::new() };
     let ([t50, t99, last], open) = ([t50, t99, Some(last)].map(format_cycles), if over { "" } else { ", unfinished" });
     let found = if found > 0.0 { format!(", {found:.5} by anti-entropy") } else { String::new() };
-    format!(
-        "{residue:>7.5} {traffic:>8.3} {messages:>8.3} {wasted:>7.3} {t50:>6} {t99:>6} {last:>6} {cycles:>6}{error}{found}{open}"
-    )
+    let origin = outcome.origin_copies.map_or(String::new(), |copies| format!(" {:>12}", format_copies(copies)));
+    let costs = format!("{traffic:>8.3} {messages:>8.3} {:>8} {wasted:>7.3}", format_bytes(outcome));
+    format!("{residue:>7.5} {costs} {t50:>6} {t99:>6} {last:>6} {cycles:>6}{origin}{error}{found}{open}")
 }
 
 /// Describes the simulated environment.

@@ -12,11 +12,11 @@ use crate::lab::topology::{EdgeLists, with_topology};
 use crate::output::{self, progress, threads};
 use anyhow::{Context, Result, ensure};
 use bruit_daemon::BAD_CONFIG;
-use bruit_lab::experiment::{Horizon, Runnable, Setup};
+use bruit_lab::experiment::{Experiment, Horizon, Runnable, Setup, balance_trees};
 use bruit_lab::sweep::{Cell, Row, Sweep};
 use file::SweepFile;
 use serde_json::json;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{ErrorKind, Write, stdout};
 use std::path::Path;
 use std::process::ExitCode;
@@ -29,6 +29,7 @@ pub(crate) fn run(options: &SweepOptions, format: Format) -> Result<ExitCode> {
     let sweep = create(options)?;
     let threads = options.threads.map_or_else(threads, usize::from).min(sweep.runs_in(options.shard).len());
     memory::ensure_fits(sweep.cells().iter().map(|cell| (&cell.setup, &cell.experiment)), threads);
+    warn_about_root_crashes(&sweep);
     match &options.to {
         Some(path) => to_file(&sweep, options, threads, path),
         None => match to_stdout(&sweep, options, threads, format) {
@@ -38,11 +39,25 @@ pub(crate) fn run(options: &SweepOptions, format: Format) -> Result<ExitCode> {
     }
 }
 
+/// Prints each distinct caveat of the cells that have a root crash.
+fn warn_about_root_crashes(sweep: &Sweep) {
+    let cells = sweep.cells().iter().filter(|cell| cell.experiment.has_root_crash());
+    let caveats = cells.filter_map(|Cell { setup, experiment }| Runnable::new(setup, experiment).ok()?.caveat(experiment));
+    for caveat in caveats.collect::<BTreeSet<_>>() {
+        eprintln!("bruit: {caveat}");
+    }
+}
+
 /// Creates the sweep and loads its edge lists, or exits with a usage error.
 fn create(options: &SweepOptions) -> Result<Sweep> {
     let (environment, mut lists) = (options.world.environment(), EdgeLists::default());
     let axis = |key: &str| options.vary.iter().find(|axis| axis.key == key);
-    let setups: Vec<Setup> = options.setup.iter().map(|setup| with_topology(setup, &environment)).collect();
+    let mut setups: Vec<Setup> = options.setup.iter().map(|setup| with_topology(setup, &environment)).collect();
+    let varied_crashes = axis("crash").into_iter().flat_map(|axis| &axis.values).filter_map(|crash| crash.parse().ok());
+    let shared_crash = environment.experiment.crash.filter(|_| axis("crash").is_none());
+    for crash in varied_crashes.chain(shared_crash).filter(|_| axis("balanced").is_none()) {
+        balance_trees(&mut setups, &Experiment { crash: Some(crash), ..environment.experiment });
+    }
     let varied = axis(Setup::TOPOLOGY).into_iter().flat_map(|axis| axis.values.clone());
     setups.iter().filter_map(Setup::topology_argument).chain(varied).try_for_each(|argument| lists.load(&argument))?;
     let has_nodes = environment.has_nodes || axis("nodes").is_some();

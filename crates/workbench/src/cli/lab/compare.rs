@@ -1,5 +1,5 @@
 use super::{Environment, LINKS_HELP, WorldOptions};
-use bruit_lab::experiment::{Churn, Crash, Experiment, Latency, Partition, Setup, Share};
+use bruit_lab::experiment::{Churn, Crash, Experiment, Latency, Partition, Setup, Share, balance_trees};
 use clap::{Args, ValueEnum};
 use std::ops::RangeInclusive;
 
@@ -10,7 +10,11 @@ pub(crate) struct CompareOptions {
     #[arg(required = true, value_name = "DETECTOR|SETUP")]
     subjects: Vec<String>,
     /// For detectors, the number of nodes that crash at once (default 1). For protocols, a percentage of nodes after a cycle, as
-    /// in 20%@5, or the root after a percentage of its sends, as in root@50% (default none).
+    /// in 20%@5, or the origin after a percentage of its sends, as in root@50% (default none).
+    ///
+    /// With root@50%, the origin crashes after half of the copies of the item that it would otherwise send, rounded down. For
+    /// direct mail and trees, that is half of its recipients. For other protocols, the same run without the crash counts the
+    /// copies.
     #[arg(long, value_name = "N|SHARE@CYCLE|root@SHARE")]
     crash: Option<String>,
     /// The number of nodes. The default is 64 for detectors and 1000 for protocols.
@@ -95,13 +99,15 @@ impl CompareOptions {
     }
 
     fn setups(&self) -> Result<Compared, String> {
-        let setups = self.subjects.iter().map(|word| word.parse()).collect::<Result<_, String>>()?;
+        let mut setups: Vec<Setup> = self.subjects.iter().map(|word| word.parse()).collect::<Result<_, String>>()?;
         let CompareOptions { loss, cut, latency, horizon, seed, .. } = *self;
         let nodes = self.nodes.map(|nodes| self.nodes(nodes, Experiment::NODES)).transpose()?;
         let crash = self.crash.as_deref().map(str::parse::<Crash>).transpose()?;
         let (topology, churn) = (self.topology.clone(), self.churn.unwrap_or(Churn(0)));
         let world = WorldOptions { nodes, topology, loss, crash, churn, cut, latency, horizon, seed };
-        Ok(Compared::Setups(setups, world.environment()))
+        let environment = world.environment();
+        balance_trees(&mut setups, &environment.experiment);
+        Ok(Compared::Setups(setups, environment))
     }
 
     fn nodes(&self, default: u32, range: RangeInclusive<u32>) -> Result<u32, String> {
