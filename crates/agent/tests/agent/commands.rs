@@ -334,7 +334,7 @@ fn lab_run_supports_backup_anti_entropy_root_crash_and_churn() {
     let output = text(&bruit(&["lab", "compare", "antientropy", "rumor", "--churn", "1%", "--horizon", "30"]).stdout);
     assert!(output.starts_with("1000 nodes, 0% of messages lost, 1% churn per cycle, seed 1\n"), "{output}");
     for (invalid, message) in [
-        (&["rumor", "--crash", "root@50%"][..], "has no send loop for the root to crash in (only mail and tree do)"),
+        (&["push-sum", "--crash", "root@50%"][..], "push-sum computes an average of all nodes, so no root sends an item"),
         (&["multicast", "--mode", "events"], "the mode must be direct-mail, tree or gossip, not events"),
         (&["multicast", "--mode", "tree:k=1"], "tree has no setting k"),
         (&["rumor", "--churn", "11%"], "expected the percentage of nodes that leave per cycle, between 0 and 10"),
@@ -367,6 +367,59 @@ fn protocol_names_are_subcommands() {
     }
     let flag = text(&bruit(&["lab", "run", "tree", "--fan-out", "2", "--nodes", "20"]).stdout);
     assert_eq!(flag, text(&bruit(&["lab", "run", "tree:fan-out=2", "--nodes", "20"]).stdout));
+}
+
+#[test]
+fn gossip_survives_the_root_crash_that_mail_and_trees_do_not() {
+    let arguments = ["direct-mail", "tree", "gossip", "--crash", "root@50%", "--nodes", "200"];
+    let compared = json(&[&["lab", "compare"][..], &arguments].concat());
+    let swept = json(&[&["lab", "sweep", "--runs", "1"][..], &arguments].concat());
+    assert_eq!(compared.len(), 3);
+    for (row, residue) in compared.iter().zip([0.49..0.51, 0.49..0.51, 0.0..0.05]) {
+        assert!(residue.contains(&row["residue"].as_f64().expect("a number")), "{row}");
+        assert!(swept.iter().any(|run| run["replay"] == row["replay"] && run["residue"] == row["residue"]), "{row}");
+        assert_replays(row);
+    }
+    assert!(compared[2]["bytes"].as_f64() > compared[1]["bytes"].as_f64(), "gossip pays for its redundancy");
+    assert_stderr(&bruit(&["lab", "sweep", "tree", "--crash", "root@50%", "--nodes", "20"]), 0, &["`tree:balanced=true`"]);
+}
+
+#[test]
+fn well_known_names_point_to_their_commands() {
+    for (arguments, command) in [
+        (&["run", "swim"][..], "`bruit lab compare swim phi`"),
+        (&["run", "SWIM", "--crash", "1"], "`bruit lab compare swim phi`"),
+        (&["sweep", "cassandra"], "`bruit lab paper cassandra-wiki`"),
+        (&["compare", "gossip", "plumtree"], "`bruit lab run plumtree`"),
+    ] {
+        assert_stderr(&bruit(&[&["lab"][..], arguments].concat()), 2, &[command]);
+    }
+}
+
+#[test]
+fn table_of_concepts_names_existing_commands_presets_and_crates() {
+    let root = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let read = |path: &str| std::fs::read_to_string(root.join(path)).expect(path);
+    let manual = read("docs/gossip.md");
+    let presets = read("crates/workbench/src/lab_page/presets.js");
+    let table = manual.lines().skip_while(|line| !line.starts_with("| concept or system |"));
+    let rows: Vec<&str> = table.take_while(|line| line.starts_with('|')).skip(2).collect();
+    assert!(rows.len() >= 20, "only {} rows found: has the header changed?", rows.len());
+    for row in rows {
+        let quoted = |column: usize| row.split('|').nth(column).expect(row).split('`').skip(1).step_by(2);
+        assert!(quoted(2).count() > 0 && quoted(4).count() > 0, "{row}");
+        for command in quoted(2) {
+            // The parser rejects unknown subcommands and flags before it reaches `--help`.
+            let arguments: Vec<&str> = command.split(' ').skip(1).chain(["--help"]).collect();
+            assert_exit(&bruit(&arguments), 0);
+        }
+        for preset in quoted(3) {
+            assert!(presets.contains(&format!("name: \"{}\",", preset.trim_start_matches("?preset="))), "{row}");
+        }
+        for name in quoted(4) {
+            assert!(root.join("crates").join(name).join("Cargo.toml").exists(), "{row}");
+        }
+    }
 }
 
 #[test]
