@@ -118,7 +118,7 @@ impl Node {
                 if status.handover_failed {
                     warn!(target: "bruit::driver", "left the cluster although no other replica has confirmed the key-value data");
                 }
-                node.stop().await;
+                node.handle().finish().await;
             }
             Ok(status)
         };

@@ -331,6 +331,15 @@ impl<P: Stack, E: SubscriberEvent> Handle<P, E> {
         !self.0.commands.0.is_closed()
     }
 
+    /// Stops the node like [`stop`](Handle::stop), but first publishes the events that wait for their write-ahead keys. The next
+    /// process would take them for delivered.
+    pub(crate) async fn finish(&self) {
+        let commands = &self.0.commands.0;
+        let _ = commands.send(ControlMessage::Finish).await;
+        commands.closed().await;
+        self.stop().await;
+    }
+
     /// Stops the node immediately, without notifying its peers. Returns once the sockets are closed and pending writes are on
     /// disk.
     ///

@@ -65,9 +65,14 @@ pub(crate) struct Hooks<P: Stack, E> {
 /// A request from a handle to the node's task.
 pub(crate) enum ControlMessage<P: Stack> {
     Command(Command<P>),
-    Pause { paused: oneshot::Sender<()>, until: oneshot::Receiver<()> },
+    Pause {
+        paused: oneshot::Sender<()>,
+        until: oneshot::Receiver<()>,
+    },
     Partition(Partition),
     SetPacketLoss(u32),
+    /// Ends the task, once the subscribers have the events that it has recorded as delivered.
+    Finish,
 }
 
 /// The input that starts a turn.
@@ -163,7 +168,7 @@ impl<P: Stack, E: SubscriberEvent> Task<P, E> {
             more = match poll_fn(|cx| self.poll_wake(cx)).await {
                 // Read multicast first, so that gossip copies of the same events are recognised as duplicates.
                 Wake::Packets => self.receive_packets(SocketKind::Multicast) | self.receive_packets(SocketKind::Unicast),
-                Wake::Control(None) => return,
+                Wake::Control(None | Some(ControlMessage::Finish)) => return self.write_ahead.settle().await,
                 Wake::Control(Some(ControlMessage::Pause { paused, until })) => {
                     let _ = paused.send(());
                     let _ = until.await;
@@ -272,7 +277,7 @@ impl<P: Stack, E: SubscriberEvent> Task<P, E> {
                 self.sockets.set_listening(self.faults.accepts_connections());
                 self.reset_partitioned_streams();
             }
-            ControlMessage::Pause { .. } => unreachable!("`run` handles a pause itself"),
+            ControlMessage::Pause { .. } | ControlMessage::Finish => unreachable!("`run` handles these itself"),
         }
         false
     }

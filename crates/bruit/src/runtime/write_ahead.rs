@@ -20,6 +20,7 @@ use bruit_proto::mix;
 use bruit_stacks::events::MaxRate;
 use std::collections::VecDeque;
 use std::fs::File;
+use std::future::poll_fn;
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -27,7 +28,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::sync::mpsc;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 use tracing::warn;
 
 const LOG_TARGET: &str = "bruit::disk";
@@ -228,14 +229,19 @@ impl Backlog {
         self.slots.max_capacity()
     }
 
-    /// Waits for a key and passes it to `write`. Returns false once the node has stopped.
+    /// Waits for keys, and passes them to `write` after `latency`. Returns false once the node has stopped.
     #[cfg(feature = "testkit")]
-    pub(crate) async fn write_next(&mut self, write: impl FnOnce(&[u8])) -> bool {
-        let Some(slot) = self.slots.recv().await else { return false };
-        if let Some(key) = decode(&slot) {
+    pub(crate) async fn write_next(&mut self, latency: Duration, write: impl Fn(&[u8])) -> bool {
+        let mut batch = Vec::new();
+        let limit = self.capacity();
+        if self.slots.recv_many(&mut batch, limit).await == 0 {
+            return false;
+        }
+        tokio::time::sleep(latency).await;
+        for key in batch.iter().filter_map(decode) {
             write(key);
         }
-        self.complete(1);
+        self.complete(batch.len());
         true
     }
 }
@@ -332,6 +338,17 @@ impl<E> WriteAhead<E> {
         self.held.pop_front().map(|(.., notification)| notification)
     }
 
+    /// Waits until [`release`](WriteAhead::release) returns all held notifications.
+    pub(crate) async fn settle(&mut self) {
+        while let Some(&(keys, deadline, _)) = self.held.back()
+            && keys > self.completed()
+        {
+            if timeout_at(deadline, poll_fn(|cx| self.poll_progress(cx))).await.is_err() {
+                return;
+            }
+        }
+    }
+
     /// When the oldest held notification stops waiting.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         self.held.front().map(|(_, deadline, _)| *deadline)
@@ -350,7 +367,6 @@ impl<E> WriteAhead<E> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::future::poll_fn;
 
     const CAPACITY: usize = 8_192;
 

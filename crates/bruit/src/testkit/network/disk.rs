@@ -14,6 +14,8 @@ use tokio::time::sleep;
 
 /// The time that a write takes to become durable.
 const WRITE_LATENCY: Duration = Duration::from_millis(2);
+/// The time that a write takes to reach the page cache, including the wait for its thread.
+const WRITE_AHEAD_LATENCY: Duration = Duration::from_millis(1);
 
 /// The contents of a data directory.
 #[derive(Default)]
@@ -98,5 +100,5 @@ async fn write_keys(directory: Arc<Directory>, mut backlog: Backlog) {
             stored.write_ahead.push_back(key.to_vec());
         });
     };
-    while backlog.write_next(store).await {}
+    while backlog.write_next(WRITE_AHEAD_LATENCY, store).await {}
 }
