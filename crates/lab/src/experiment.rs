@@ -92,7 +92,7 @@ pub use setup::Setup;
 pub use share::Share;
 pub use standalone::Standalone;
 pub use subject::{Estimate, State, Subject};
-pub use tree::{SpanningTree, balance_trees};
+pub use tree::SpanningTree;
 
 /// The environment that a subject runs in: cluster size, seed and faults.
 #[derive(Clone, Copy, Debug)]

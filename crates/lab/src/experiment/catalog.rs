@@ -164,12 +164,6 @@ pub const CATALOG: [Entry; 15] = [
         "Tree multicast: nodes forward the item down a spanning tree rooted at the origin",
         &[
             setting("fan-out", "N", "Children per node. Default: 8"),
-            setting(
-                "balanced",
-                "true|false",
-                "Whether the origin has fan-out subtrees of equal size. Otherwise it usually has two, whose sizes depend on the \
-                 seed. Default: false, but true when compared with gossip under a root crash",
-            ),
             BURST,
             setting("repair", "ack|nak|none", "Loss detection: by the parent (ack), by the child (nak), or none. Default: none"),
             setting("every", "CYCLES", "With ack: cycles between two acknowledgements. Default: 4"),

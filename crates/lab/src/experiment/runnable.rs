@@ -135,10 +135,6 @@ impl Runnable {
     pub fn caveat(&self, experiment: &Experiment) -> Option<&'static str> {
         let Standalone::Tree(tree) = self.standalone()? else { return None };
         match experiment.crash? {
-            Crash::Root { .. } if !tree.is_balanced => Some(
-                "the subtrees of this root differ in size, so the seed decides how many nodes its crash cuts off; \
-                 `tree:balanced=true` makes them equal",
-            ),
             Crash::Root { .. } if !tree.has_repair() => None,
             _ => Some(
                 "this tree runs without a failure detector, so nodes below a crashed one stay unreachable with any repair mode; \

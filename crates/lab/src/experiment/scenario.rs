@@ -53,9 +53,6 @@ impl Scenario {
             }
             _ => return Ok(None),
         };
-        if matches!(&scenario, Scenario::TreeRepair(tree) if tree.is_balanced) {
-            return Err(format!("{name} has no setting balanced"));
-        }
         if setup.topology()?.is_some() {
             return Err(format!("{name} cannot run on a topology: use gossip, anti-entropy or gossip averaging"));
         }

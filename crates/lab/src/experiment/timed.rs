@@ -129,7 +129,7 @@ pub(super) fn watch<S: Subject>(
             let mut nodes = (0..n).zip(solo.protocols());
             nodes.all(|(i, node)| !solo.is_up(i) || subject.is_quiet(node)) && has_settled
         });
-        if rehearsed.is_some() && trace.round.informed() == 0 && experiment.churn_ppm == 0 {
+        if origin_crash.is_some() && trace.round.informed() == 0 && experiment.churn_ppm == 0 {
             // The item is not lost while the last copies from the crashed origin may be in flight.
             outcome.over &= has_settled;
         }

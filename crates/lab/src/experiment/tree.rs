@@ -6,7 +6,6 @@ use bruit_kit::Set;
 use bruit_multicast::tree::{Config, Message};
 use bruit_multicast::{Build, Repair, Root, Tree};
 use bruit_proto::{Context, PeerId, Peers};
-use bruit_sim::NodeIds;
 use bruit_sim::cycles::CYCLE;
 use members::Members;
 use std::sync::Arc;
@@ -23,15 +22,8 @@ const DEFAULT_SESSIONS: u32 = 5;
 ///
 /// The settings are `fan-out`, `burst` (sends per node per cycle) and `repair`: none, ack with `every`, or nak with `session`
 /// and `sessions`. Times are in cycles.
-///
-/// The tree divides the ring of ids. By default the ids are consecutive, so the root has two children unless it is the first or
-/// the last node: one for the nodes before it, and one for those after it. With `balanced`, the ids are spread evenly, which
-/// gives the root `fan-out` subtrees of equal size.
 #[derive(Clone, Debug)]
-pub struct SpanningTree {
-    config: Arc<Config>,
-    pub(super) is_balanced: bool,
-}
+pub struct SpanningTree(Arc<Config>);
 
 impl SpanningTree {
     /// Parses the settings, with defaults from [`Config::new`].
@@ -42,32 +34,15 @@ impl SpanningTree {
         let config = Config::new(Build::Computed(Root::Origin));
         let fan_out = setup.take("fan-out")?.unwrap_or(config.fan_out);
         let (pace, repair) = (setup.pace()?, repair(&mut setup)?);
-        let is_balanced = setup.take("balanced")?.unwrap_or(false);
         setup.finish()?;
         let config = Config { fan_out, pace, repair, ..config };
         config.check().map_err(|invalid| invalid.to_string())?;
-        Ok(SpanningTree { config: Arc::new(config), is_balanced })
+        Ok(SpanningTree(Arc::new(config)))
     }
 
     /// Returns whether lost copies are retransmitted.
     pub(super) fn has_repair(&self) -> bool {
-        self.config.repair != Repair::None
-    }
-}
-
-/// Makes `balanced=true` the default of the trees in `setups`, if they are compared with an epidemic protocol under a root crash.
-/// The crash would otherwise cut off a part of the tree whose size depends only on the seed.
-///
-/// Commands with only trees and direct mail are left unchanged, so that their stored results remain reproducible.
-pub fn balance_trees(setups: &mut [Setup], experiment: &Experiment) {
-    let has_epidemic = setups.iter().any(|setup| !["mail", "tree"].contains(&setup.name.as_str()));
-    if !has_epidemic || !experiment.has_root_crash() {
-        return;
-    }
-    for setup in setups {
-        if setup.name == "tree" && setup.settings().all(|(key, _)| key != "balanced") {
-            setup.set("balanced", "true").expect("the key is not set");
-        }
+        self.0.repair != Repair::None
     }
 }
 
@@ -97,11 +72,10 @@ impl Subject for SpanningTree {
     const HOP_BY_HOP: bool = true;
 
     fn overlay(&self, experiment: &Experiment) -> Members {
-        let nodes = experiment.slots();
-        Members { nodes, ids: if self.is_balanced { NodeIds::spread(nodes) } else { NodeIds::CONSECUTIVE } }
+        Members::new(experiment.slots())
     }
     fn node(&self, me: PeerId) -> Tree<One> {
-        Tree::new(me, Arc::clone(&self.config), One::default()).expect("the settings were validated")
+        Tree::new(me, Arc::clone(&self.0), One::default()).expect("the settings were validated")
     }
     fn begin(&self, tree: &mut Tree<One>, cx: &mut Context<'_, Tree<One>>) {
         tree.publish(cx, ());

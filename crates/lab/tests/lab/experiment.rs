@@ -468,7 +468,6 @@ mod catalog {
             ("hunt", _) => "connections=2,hunt=2",
             ("burst", _) => "burst=2",
             ("fan-out", _) => "fan-out=2",
-            ("balanced", _) => "balanced=true",
             ("items", _) => "items=10",
             ("live", _) => "live=2",
             ("accuracy", _) => "accuracy=0.1%",

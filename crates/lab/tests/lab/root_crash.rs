@@ -2,7 +2,7 @@
 
 use crate::experiment::{outcome, rounds};
 use bruit_lab::experiment::detail::Recording;
-use bruit_lab::experiment::{Crash, Experiment, Latency, OriginCopies, Runnable, Setup, balance_trees};
+use bruit_lab::experiment::{Crash, Experiment, Latency, OriginCopies, Runnable, Setup};
 use std::cell::Cell;
 
 const EPIDEMICS: [&str; 8] = [
@@ -62,32 +62,20 @@ fn copies_in_flight_outlive_the_origin() {
     let slow = Experiment { latency: Some("3s".parse().expect("a valid latency")), ..crashing(25) };
     let (rounds, result) = rounds("push:feedback=false,k=4,sync-every=20", &slow);
     assert!(rounds.iter().any(|round| round.informed() == 0) && result.residue == 0.0, "{result:?}");
+    assert_eq!(outcome("mail:sync-every=3", &Experiment { nodes: 10, ..slow }).residue, 0.0);
 }
 
 #[test]
-fn balanced_tree_misses_half_of_the_nodes_with_any_origin() {
+fn tree_misses_half_of_the_nodes_with_any_origin() {
     for (nodes, seed) in [(100, 0), (100, 1), (100, 50), (100, 99), (130, 1), (257, 3)] {
         for experiment in in_both_engines(Experiment { nodes, seed, ..crashing(50) }) {
-            let result = outcome("tree:balanced=true", &experiment);
+            let result = outcome("tree", &experiment);
             assert_eq!(result.origin_copies, Some(OriginCopies { sent: 4, planned: 8 }));
             assert!((0.48..0.52).contains(&result.residue), "{experiment:?}: {result:?}");
             let lossy = Experiment { crash: None, loss_ppm: 50_000, ..experiment };
-            assert_eq!(outcome("tree:balanced=true,repair=ack", &lossy).residue, 0.0, "{lossy:?}");
+            assert_eq!(outcome("tree:repair=ack", &lossy).residue, 0.0, "{lossy:?}");
         }
     }
-}
-
-#[test]
-fn trees_are_balanced_only_beside_an_epidemic_under_a_root_crash() {
-    let first = |setups: [&str; 2], experiment: Experiment| {
-        let mut setups = setups.map(|setup| setup.parse::<Setup>().expect("well formed"));
-        balance_trees(&mut setups, &experiment);
-        setups[0].to_string()
-    };
-    assert_eq!(first(["tree", "gossip"], crashing(50)), "tree:balanced=true");
-    assert_eq!(first(["tree:balanced=false", "gossip"], crashing(50)), "tree:balanced=false");
-    assert_eq!(first(["tree", "direct-mail"], crashing(50)), "tree");
-    assert_eq!(first(["tree", "gossip"], Experiment::new(100, 7)), "tree");
 }
 
 #[test]

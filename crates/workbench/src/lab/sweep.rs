@@ -12,7 +12,7 @@ use crate::lab::topology::{EdgeLists, with_topology};
 use crate::output::{self, progress, threads};
 use anyhow::{Context, Result, ensure};
 use bruit_daemon::BAD_CONFIG;
-use bruit_lab::experiment::{Experiment, Horizon, Runnable, Setup, balance_trees};
+use bruit_lab::experiment::{Horizon, Runnable, Setup};
 use bruit_lab::sweep::{Cell, Row, Sweep};
 use file::SweepFile;
 use serde_json::json;
@@ -52,12 +52,7 @@ fn warn_about_root_crashes(sweep: &Sweep) {
 fn create(options: &SweepOptions) -> Result<Sweep> {
     let (environment, mut lists) = (options.world.environment(), EdgeLists::default());
     let axis = |key: &str| options.vary.iter().find(|axis| axis.key == key);
-    let mut setups: Vec<Setup> = options.setup.iter().map(|setup| with_topology(setup, &environment)).collect();
-    let varied_crashes = axis("crash").into_iter().flat_map(|axis| &axis.values).filter_map(|crash| crash.parse().ok());
-    let shared_crash = environment.experiment.crash.filter(|_| axis("crash").is_none());
-    for crash in varied_crashes.chain(shared_crash).filter(|_| axis("balanced").is_none()) {
-        balance_trees(&mut setups, &Experiment { crash: Some(crash), ..environment.experiment });
-    }
+    let setups: Vec<Setup> = options.setup.iter().map(|setup| with_topology(setup, &environment)).collect();
     let varied = axis(Setup::TOPOLOGY).into_iter().flat_map(|axis| axis.values.clone());
     setups.iter().filter_map(Setup::topology_argument).chain(varied).try_for_each(|argument| lists.load(&argument))?;
     let has_nodes = environment.has_nodes || axis("nodes").is_some();

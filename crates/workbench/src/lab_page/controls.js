@@ -15,6 +15,8 @@ import { defaultUntil, PANES, parseCrash, parseCut, parseRootCrash, setups } fro
 const LATENCIES = ["1ms", "50ms", "20ms..80ms", "300ms..500ms", "exponential:1ms+50ms", "log-normal:1ms+50ms", "regions"];
 const NODE_COUNTS = ["4", "10", "30", "100", "300", "1000", "3000", "10000", "30000", "100000"];
 const MODELS = ["ring", "grid", "small-world", "scale-free"];
+/** The length of a partition of which only one end has been entered. */
+const PARTITION_CYCLES = 5;
 const CYCLE_INPUT = { type: "number", min: 1, max: 1000 };
 
 export class Controls {
@@ -186,6 +188,8 @@ function faultFields(settings, change) {
     const [from, to] = [valueOf("cut-from"), valueOf("cut-to")];
     if (from && to) change({ changes: { cut: `${from}..${to}` } });
     else if (settings.cut) change({ changes: { cut: "" } });
+    else if (from) change({ changes: { cut: `${from}..${Number(from) + PARTITION_CYCLES}` } });
+    else if (to) change({ changes: { cut: `${Math.max(1, Number(to) - PARTITION_CYCLES)}..${to}` } });
   };
   /** @type {Field} */
   const rootCrash = {

@@ -38,8 +38,9 @@ function removedParameters(before, after) {
  * @param {Settings} settings @param {PaneName} pane @param {string} name @returns {Edit}
  */
 export function selectProtocol(settings, pane, name) {
-  const { scenario, onGraph, view, initial = {} } = protocolOf(name);
-  const values = new Map(Object.entries(initial));
+  const { scenario, onGraph, view } = protocolOf(name);
+  /** @type {Map<string, string>} */
+  const values = new Map();
   const topology = parseSetup(settings[pane]).values.get("topology");
   if (onGraph && topology) values.set("topology", topology);
   const setup = formatSetup(name, values);

@@ -24,7 +24,7 @@ export const PRESETS = [
       "slower than the tree.",
     settings: {
       setup: "mail",
-      beside: "tree:balanced=true,fan-out=4",
+      beside: "tree:fan-out=4",
       third: "rumor:exchange=push,k=3",
       nodes: "81",
       crash: "root@50%",

@@ -20,7 +20,6 @@
  * @property {ViewName} [view] The default is `epidemic`.
  * @property {boolean} [sendLoop] Whether the origin sends to a fixed list of recipients, instead of random peers.
  * @property {boolean} [fullStack] Whether it runs in complete nodes.
- * @property {Record<string, string>} [initial] The parameters that are set when the user selects it.
  * @property {boolean} [onGraph] Whether it can run on a topology.
  * @property {Partial<Settings>} [scenario] For a scripted run, which injects its own faults: the settings that suit it.
  */
@@ -114,12 +113,7 @@ export const PROTOCOLS = {
       { ...BACKUP, wide: true },
     ],
   },
-  tree: {
-    view: "tree",
-    sendLoop: true,
-    initial: { balanced: "true" },
-    parameters: [{ key: "balanced", label: "Balanced", initial: "false", options: BOOLEAN }, ...TREE],
-  },
+  tree: { view: "tree", sendLoop: true, parameters: TREE },
   flood: { parameters: [{ key: "fan-out", label: "Fan-out", initial: "4", max: 35 }] },
   "push-sum": AVERAGING,
   "push-pull-averaging": AVERAGING,

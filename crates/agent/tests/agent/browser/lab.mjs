@@ -213,8 +213,11 @@ test("a control that changes another setting reports it", async () => {
   assert.equal(await notice(page), "");
   await page.selectOption("#beside-protocol", "tree");
   assert.match(await notice(page), /^Changed for tree, in all panes: topology from ring to none\./);
-  await page.selectOption("#beside-balanced", "false");
-  await page.locator(".caveat", { hasText: "the subtrees of this root differ in size" }).waitFor();
+  await page.selectOption("#beside-repair", "ack");
+  await page.locator(".caveat", { hasText: "without a failure detector" }).waitFor();
+  await page.fill("#cut-from", "2");
+  await page.press("#cut-from", "Enter");
+  await page.waitForURL(/cut=2\.\.7/);
   assertNoErrors(page);
 });
 

@@ -2,11 +2,18 @@ use bruit_proto::{PeerId, PeerRange, Peers};
 use bruit_sim::NodeIds;
 use bruit_sim::cycles::{Complete, Overlay};
 
-/// A complete graph with a choice of ids, which determine the shape of a computed tree.
+/// A complete graph whose ids are spread evenly. A computed tree divides the ring of ids, so consecutive ids would give its root
+/// only two subtrees, of arbitrary sizes.
 #[derive(Clone, Copy, Debug)]
 pub struct Members {
-    pub(super) nodes: u32,
-    pub(super) ids: NodeIds,
+    nodes: u32,
+    ids: NodeIds,
+}
+
+impl Members {
+    pub(super) fn new(nodes: u32) -> Members {
+        Members { nodes, ids: NodeIds::spread(nodes) }
+    }
 }
 
 impl Overlay for Members {

@@ -1,5 +1,5 @@
 use super::{Environment, LINKS_HELP, WorldOptions};
-use bruit_lab::experiment::{Churn, Crash, Experiment, Latency, Partition, Setup, Share, balance_trees};
+use bruit_lab::experiment::{Churn, Crash, Experiment, Latency, Partition, Setup, Share};
 use clap::{Args, ValueEnum};
 use std::ops::RangeInclusive;
 
@@ -99,15 +99,13 @@ impl CompareOptions {
     }
 
     fn setups(&self) -> Result<Compared, String> {
-        let mut setups: Vec<Setup> = self.subjects.iter().map(|word| word.parse()).collect::<Result<_, String>>()?;
+        let setups = self.subjects.iter().map(|word| word.parse()).collect::<Result<_, String>>()?;
         let CompareOptions { loss, cut, latency, horizon, seed, .. } = *self;
         let nodes = self.nodes.map(|nodes| self.nodes(nodes, Experiment::NODES)).transpose()?;
         let crash = self.crash.as_deref().map(str::parse::<Crash>).transpose()?;
         let (topology, churn) = (self.topology.clone(), self.churn.unwrap_or(Churn(0)));
         let world = WorldOptions { nodes, topology, loss, crash, churn, cut, latency, horizon, seed };
-        let environment = world.environment();
-        balance_trees(&mut setups, &environment.experiment);
-        Ok(Compared::Setups(setups, environment))
+        Ok(Compared::Setups(setups, world.environment()))
     }
 
     fn nodes(&self, default: u32, range: RangeInclusive<u32>) -> Result<u32, String> {
