@@ -81,6 +81,7 @@ mod state;
 
 use crate::builder::base_stack;
 use crate::features::from_stack_event;
+use crate::node::events::{JOINING_RETRY_INTERVAL, RATE_LIMIT_TIMEOUT};
 use crate::runtime::driver::{Local, Stack};
 use crate::types::event::Event;
 use assembly::Assembly;
@@ -241,10 +242,16 @@ impl Cluster<Full> {
     /// # Errors
     /// Returns [`Refused`] if the event is too large. Nothing is sent.
     pub fn event(&mut self, i: u32, name: &str, payload: &[u8]) -> Result<EventId, Refused> {
-        while let Some(pause) = self.command(i, |full, cx| full.events().throttle_delay(cx.now, full.swim().len())) {
-            self.run(pause);
+        let end = self.world().now() + RATE_LIMIT_TIMEOUT;
+        loop {
+            while let Some(pause) = self.command(i, |full, cx| full.events().throttle_delay(cx.now, full.swim().len())) {
+                self.run(pause);
+            }
+            match self.command(i, |full, cx| full.event(cx, name, payload, Filter::all())) {
+                Err(Refused::Joining) if self.world().now() < end => self.run(JOINING_RETRY_INTERVAL),
+                result => return result,
+            }
         }
-        self.command(i, |full, cx| full.event(cx, name, payload, Filter::all()))
     }
 
     /// Appends an entry to the history on node `i`: the action `what`, its subject `node` and its requester `by`.

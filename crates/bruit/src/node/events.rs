@@ -21,7 +21,10 @@ use tracing::warn;
 pub const SETUP_LOG_TARGET: &str = "bruit::setup";
 
 /// How long a broadcast waits for the cluster's event rate limit: twenty of the limit's 250 ms periods.
-const RATE_LIMIT_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const RATE_LIMIT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The interval at which a broadcast is retried while a node that has just joined cannot defer any more events.
+pub(crate) const JOINING_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The minimum time between two [`Event::Missed`]. Losses in between are added up.
 const MISSED_REPORT_INTERVAL: Duration = Duration::from_secs(1);
@@ -51,7 +54,7 @@ pub(crate) fn report_missed() -> Inspect<Full, Event> {
     })
 }
 
-/// Runs `send` in the node's task as soon as the event rate limit allows another event.
+/// Runs `send` in the node's task as soon as the rate limit and the queue of deferred events allow another event.
 pub(crate) async fn send_rate_limited<R: Send + 'static>(
     handle: &Handle<Full, Event>,
     send: impl Fn(&mut Full, &mut Context<'_, Full>) -> Result<R, Refused> + Send + Sync + 'static,
@@ -65,6 +68,7 @@ pub(crate) async fn send_rate_limited<R: Send + 'static>(
                 None => Ok(send(full, cx)),
             };
         match handle.command(turn).await? {
+            Ok(Err(Refused::Joining)) if Instant::now() < end => sleep(JOINING_RETRY_INTERVAL).await,
             Ok(sent) => return Ok(sent?),
             Err(_) if Instant::now() >= end => return Err(CallError::TooManyEvents),
             Err(pause) => sleep(pause).await,
