@@ -450,7 +450,7 @@ mod tests {
         assert_eq!((decode(&slot), decode(&[0; SLOT_SIZE]), encode(&[7; MAX_KEY + 1])), (None, None, None));
     }
 
-    /// Each write blocks until the returned sender permits it.
+    /// Writes block until the returned sender is dropped.
     fn with_blocking_disk() -> (WriteAhead<u32>, mpsc::Sender<()>) {
         let (permit, mut permits) = mpsc::channel(8);
         let writer = Writer::spawn(CAPACITY, move || move |_: &[Slot]| _ = permits.blocking_recv()).unwrap();
@@ -465,8 +465,12 @@ mod tests {
         assert_eq!((log.admit(2), log.admit(3)), (None, None));
         log.held[0].1 += 600 * STALL_TIMEOUT;
         assert_eq!(log.release(), None);
-        permit.send(()).await.unwrap();
+        drop(permit);
         poll_fn(|cx| log.poll_progress(cx)).await;
+        // The periodic check of the file may have come first.
+        while log.completed() == 0 {
+            poll_fn(|cx| log.poll_progress(cx)).await;
+        }
         assert_eq!((log.release(), log.release(), log.release()), (Some(2), Some(3), None));
     }
 

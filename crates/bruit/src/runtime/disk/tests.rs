@@ -10,6 +10,8 @@ use tokio::time::timeout;
 
 /// The header and position tag of a record.
 const FRAMING: usize = 18;
+/// A timeout that only turns a hang into a failure.
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// An in-memory medium that the test can also access, with a hook that runs before each append.
 struct Shared(Arc<Mutex<Memory>>, Box<dyn FnMut(usize) + Send>);
@@ -65,7 +67,7 @@ fn slow() -> (Log<Shared>, Receiver<usize>, SyncSender<()>) {
 
 /// Waits for the next outcome from a writer thread.
 async fn outcome(disk: &mut Disk) -> Outcome {
-    timeout(Duration::from_secs(30), poll_fn(|cx| disk.poll_outcome(cx))).await.expect("timed out")
+    timeout(TIMEOUT, poll_fn(|cx| disk.poll_outcome(cx))).await.expect("timed out")
 }
 
 #[tokio::test]
@@ -83,7 +85,7 @@ async fn full_disk_and_its_recovery_are_reported() {
     assert_eq!((failing.lost, failing.failing.is_some()), (2, true));
     memory.lock().unwrap().free_space = None;
     // Recovery is detected even without further writes.
-    let works = timeout(Duration::from_secs(30), watch.wait_for_failing(false)).await.expect("timed out").unwrap();
+    let works = timeout(TIMEOUT, watch.wait_for_failing(false)).await.expect("timed out").unwrap();
     assert_eq!(works, Storage { lost: 2, failing: None });
     assert_eq!(disk.persist(Receipt(2), batch(2)), None);
     assert_eq!(outcome(&mut disk).await, (Receipt(2), Ok(())));
@@ -110,7 +112,7 @@ async fn stalled_disk_does_not_block_and_queued_batches_share_one_record() {
         assert_eq!(outcome(&mut disk).await, (Receipt(n), Ok(())));
     }
     drop(disk);
-    timeout(Duration::from_secs(30), ended.closed()).await.expect("the directory is unlocked");
+    timeout(TIMEOUT, ended.closed()).await.expect("the directory is unlocked");
 }
 
 #[tokio::test]
@@ -129,7 +131,7 @@ async fn stalled_log_does_not_delay_the_other() {
     assert_eq!(outcome(&mut disk).await, (Receipt(0), Ok(())));
     assert_eq!(Table::open(memory.lock().unwrap().clone()).unwrap().1.len(), 9, "the main log has no rows of the separate log");
     drop(disk);
-    timeout(Duration::from_secs(30), ended.closed()).await.expect("the directory is unlocked");
+    timeout(TIMEOUT, ended.closed()).await.expect("the directory is unlocked");
 }
 
 #[tokio::test]
@@ -144,7 +146,7 @@ async fn both_logs_are_watched() {
         assert_eq!(outcome(&mut disk).await, (Receipt(0), Err(PersistError)));
         assert_eq!(watch.wait_for_failing(true).await.unwrap().lost, i as u64 + 1);
         memories[i].lock().unwrap().free_space = None;
-        timeout(Duration::from_secs(30), watch.wait_for_failing(false)).await.expect("timed out").unwrap();
+        timeout(TIMEOUT, watch.wait_for_failing(false)).await.expect("timed out").unwrap();
     }
 }
 
@@ -204,10 +206,10 @@ async fn a_marker_is_deleted_only_by_a_batch_made_after_its_damage_was_reported(
     memory.lock().unwrap().log.as_mut().unwrap()[50] ^= 1;
     write(&mut disk, &[8, 1], Some(vec![1; bruit_store::MIN_COMPACTION_SIZE])).await;
     let mut state = disk.watch().0;
-    timeout(Duration::from_secs(30), state.wait_for(|state| state.damage.is_some())).await.expect("timed out").map(drop).unwrap();
+    timeout(TIMEOUT, state.wait_for(|state| state.damage.is_some())).await.expect("timed out").map(drop).unwrap();
     write(&mut disk, &marker, None).await;
     assert!(is_marked());
-    timeout(Duration::from_secs(30), poll_fn(|cx| disk.poll_marked(cx))).await.expect("timed out");
+    timeout(TIMEOUT, poll_fn(|cx| disk.poll_marked(cx))).await.expect("timed out");
     write(&mut disk, &marker, None).await;
     assert!(!is_marked());
 }

@@ -7,6 +7,7 @@ use hickory_resolver::proto::rr::{Name, Record};
 use std::collections::BTreeSet;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, UdpSocket};
+use tokio::sync::Notify;
 
 const SERVICE: &str = "_x._udp.corp.";
 /// A timeout that only turns a hang into a failure.
@@ -19,7 +20,8 @@ enum Entry {
     ServFail,
     /// SERVFAIL for one record type, and an empty answer for the others.
     ServFailFor(RecordType),
-    Silent,
+    /// No response. Each query is reported.
+    Silent(Arc<Notify>),
 }
 
 type Zone = Vec<(String, Entry)>;
@@ -47,7 +49,10 @@ fn answer(zone: &Zone, query: &Message) -> Option<Message> {
             Entry::ServFailFor(kind) if *kind == question.query_type() => answer.metadata.response_code = ResponseCode::ServFail,
             Entry::Record(_) | Entry::ServFailFor(_) => {}
             Entry::ServFail => answer.metadata.response_code = ResponseCode::ServFail,
-            Entry::Silent => return None,
+            Entry::Silent(queried) => {
+                queried.notify_one();
+                return None;
+            }
         }
     }
     Some(answer)
@@ -174,17 +179,21 @@ async fn a_failed_target_keeps_the_others_and_makes_the_result_incomplete() {
 
 #[tokio::test]
 async fn the_deadline_keeps_the_targets_that_have_been_resolved() {
-    let zone = [vec![srv(SERVICE, 1, 9, "slow."), ("slow.".into(), Entry::Silent)], many(2)].concat();
-    let servers = [server(zone, 0).await];
-    // A slow machine needs a later deadline.
-    for limit in (0..8).map(|doublings| Duration::from_millis(200 << doublings)) {
-        let found = lookup_with(resolver("", &servers), SERVICE, Instant::now() + limit).await;
-        assert!(!found.is_complete());
-        if found.addresses.len() == 2 {
-            return;
-        }
+    let mut zone = vec![srv(SERVICE, 1, 0, "a."), host("a.", 1), srv(SERVICE, 1, 0, "b."), host("b.", 2)];
+    // The silent targets use up the limit on concurrent lookups, so the last is queried only once `a` and `b` are resolved.
+    for i in 1..CONCURRENT_TARGETS {
+        let name = format!("silent{i}.");
+        zone.extend([srv(SERVICE, 2, 0, &name), (name, Entry::Silent(Arc::default()))]);
     }
-    panic!("the resolved targets are dropped");
+    let last_queried = Arc::new(Notify::new());
+    zone.extend([srv(SERVICE, 3, 0, "last."), ("last.".into(), Entry::Silent(Arc::clone(&last_queried)))]);
+    let resolver = resolver("options attempts:5", &[server(zone, 0).await]);
+    let lookup = tokio::spawn(lookup_with(resolver, SERVICE, Instant::now() + TIMEOUT));
+    tokio::time::timeout(TIMEOUT, last_queried.notified()).await.expect("the last target is queried");
+    tokio::time::pause();
+    tokio::time::advance(TIMEOUT).await;
+    let found = tokio::time::timeout(Duration::from_secs(1), lookup).await.expect("the deadline ends the lookup").unwrap();
+    assert!(found.addresses.len() == 2 && !found.is_complete(), "{found:?}");
 }
 
 #[tokio::test]

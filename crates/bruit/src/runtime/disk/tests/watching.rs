@@ -5,8 +5,6 @@ use crate::runtime::disk::storage::STALL_TIMEOUT;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-const TIMEOUT: Duration = Duration::from_secs(120);
-
 /// Memory on which the sync of a new log blocks until it is allowed to continue.
 struct SlowSync(Memory, SyncSender<()>, Receiver<()>);
 
