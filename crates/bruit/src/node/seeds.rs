@@ -184,17 +184,15 @@ mod tests {
 
     /// No name server can be reached in the namespace.
     #[tokio::test]
+    #[ignore = "needs root"]
     async fn a_dns_outage_does_not_make_a_node_the_only_seed() {
-        if !crate::runtime::test_namespace::isolated(
-            "node::seeds::tests::a_dns_outage_does_not_make_a_node_the_only_seed",
-            "true",
-        ) {
-            return;
-        }
-        let node = Node::bind("127.0.0.1:7946").start().await.unwrap();
-        assert!(node.is_only_seed(&["127.0.0.1:7946".into()]).await);
-        assert!(!node.is_only_seed(&["127.0.0.1:7947".into()]).await);
-        #[cfg(feature = "srv")]
-        assert!(!node.is_only_seed(&["127.0.0.1:7946".into(), "_bruit._udp.example.test.".into()]).await);
+        crate::runtime::test_namespace::isolated("true", async {
+            let node = Node::bind("127.0.0.1:7946").start().await.unwrap();
+            assert!(node.is_only_seed(&["127.0.0.1:7946".into()]).await);
+            assert!(!node.is_only_seed(&["127.0.0.1:7947".into()]).await);
+            #[cfg(feature = "srv")]
+            assert!(!node.is_only_seed(&["127.0.0.1:7946".into(), "_bruit._udp.example.test.".into()]).await);
+        })
+        .await;
     }
 }

@@ -144,56 +144,56 @@ mod tests {
         Routes::read(at(bound), &literal, resolved.iter().map(|seed| at(seed)).collect())
     }
 
-    #[test]
-    fn route_to_a_seed_selects_the_address_in_the_socket_family() {
-        if !isolated("runtime::address::tests::route_to_a_seed_selects_the_address_in_the_socket_family", TWO_NETWORKS) {
-            return;
-        }
-        let cases: [(&str, &[&str], &[&str], &str); 9] = [
-            ("0.0.0.0:1", &[], &[], "10.9.0.15:1"),
-            ("0.0.0.0:1", &["10.0.0.1:7"], &[], "10.0.0.2:1"),
-            ("0.0.0.0:1", &[], &["10.0.0.1:7"], "10.0.0.2:1"),
-            ("0.0.0.0:1", &["[fd00::1]:7", "10.0.0.1:7"], &[], "10.0.0.2:1"),
-            ("[::]:1", &["[fd00::1]:7", "10.0.0.1:7"], &[], "[fd00::2]:1"),
-            ("0.0.0.0:1", &[], &["127.0.1.1:7", "10.0.0.1:7"], "10.0.0.2:1"),
-            ("0.0.0.0:1", &[], &["127.0.1.1:7"], "10.9.0.15:1"),
-            ("0.0.0.0:1", &[], &["10.0.0.2:1"], "10.0.0.2:1"),
-            ("0.0.0.0:1", &["127.0.0.1:7"], &[], "127.0.0.1:1"),
-        ];
-        for (bound, literal, resolved, expected) in cases {
-            assert_eq!(routes(bound, literal, resolved).choose(), Some(at(expected)), "{bound} {literal:?} {resolved:?}");
-        }
-    }
-
-    #[test]
-    fn an_address_changes_when_it_is_lost_or_a_seed_first_resolves() {
-        let setup = format!("{TWO_NETWORKS} && echo 1 >/proc/sys/net/ipv4/ip_nonlocal_bind");
-        if !isolated("runtime::address::tests::an_address_changes_when_it_is_lost_or_a_seed_first_resolves", &setup) {
-            return;
-        }
-        let (unresolved, resolved) = (routes("0.0.0.0:1", &[], &[]), routes("0.0.0.0:1", &[], &["10.0.0.1:7"]));
-        let [cluster, outside, lost] = ["10.0.0.2:1", "10.9.0.15:1", "10.0.0.3:1"].map(at);
-        assert_eq!(unresolved.revise(cluster, false), (cluster, false));
-        assert_eq!(resolved.revise(outside, false), (cluster, true));
-        assert_eq!(resolved.revise(outside, true), (outside, true));
-        assert_eq!(resolved.revise(lost, true), (cluster, true));
-        assert_eq!(unresolved.revise(lost, true), (outside, false));
+    #[tokio::test]
+    #[ignore = "needs root"]
+    async fn route_to_a_seed_selects_the_address_in_the_socket_family() {
+        isolated(TWO_NETWORKS, async {
+            let cases: [(&str, &[&str], &[&str], &str); 9] = [
+                ("0.0.0.0:1", &[], &[], "10.9.0.15:1"),
+                ("0.0.0.0:1", &["10.0.0.1:7"], &[], "10.0.0.2:1"),
+                ("0.0.0.0:1", &[], &["10.0.0.1:7"], "10.0.0.2:1"),
+                ("0.0.0.0:1", &["[fd00::1]:7", "10.0.0.1:7"], &[], "10.0.0.2:1"),
+                ("[::]:1", &["[fd00::1]:7", "10.0.0.1:7"], &[], "[fd00::2]:1"),
+                ("0.0.0.0:1", &[], &["127.0.1.1:7", "10.0.0.1:7"], "10.0.0.2:1"),
+                ("0.0.0.0:1", &[], &["127.0.1.1:7"], "10.9.0.15:1"),
+                ("0.0.0.0:1", &[], &["10.0.0.2:1"], "10.0.0.2:1"),
+                ("0.0.0.0:1", &["127.0.0.1:7"], &[], "127.0.0.1:1"),
+            ];
+            for (bound, literal, resolved, expected) in cases {
+                assert_eq!(routes(bound, literal, resolved).choose(), Some(at(expected)), "{bound} {literal:?} {resolved:?}");
+            }
+        })
+        .await;
     }
 
     #[tokio::test]
+    #[ignore = "needs root"]
+    async fn an_address_changes_when_it_is_lost_or_a_seed_first_resolves() {
+        let setup = format!("{TWO_NETWORKS} && echo 1 >/proc/sys/net/ipv4/ip_nonlocal_bind");
+        isolated(&setup, async {
+            let (unresolved, resolved) = (routes("0.0.0.0:1", &[], &[]), routes("0.0.0.0:1", &[], &["10.0.0.1:7"]));
+            let [cluster, outside, lost] = ["10.0.0.2:1", "10.9.0.15:1", "10.0.0.3:1"].map(at);
+            assert_eq!(unresolved.revise(cluster, false), (cluster, false));
+            assert_eq!(resolved.revise(outside, false), (cluster, true));
+            assert_eq!(resolved.revise(outside, true), (outside, true));
+            assert_eq!(resolved.revise(lost, true), (cluster, true));
+            assert_eq!(unresolved.revise(lost, true), (outside, false));
+        })
+        .await;
+    }
+
+    #[tokio::test]
+    #[ignore = "needs root"]
     async fn a_start_resolves_its_seeds_and_needs_no_default_route() {
-        if !isolated(
-            "runtime::address::tests::a_start_resolves_its_seeds_and_needs_no_default_route",
-            "ip addr add fd00::2/64 dev eth0 nodad",
-        ) {
-            return;
-        }
-        assert!(matches!(initial(at("0.0.0.0:1"), &[]).await, Err(StartError::NoAddress { .. })));
-        assert_eq!(initial(at("0.0.0.0:1"), &["localhost:7".into()]).await.unwrap(), at("127.0.0.1:1"));
-        // The kernel reports a new link as running only after a moment.
-        while Interfaces::read().routable().next().is_none() {
-            sleep(Duration::from_millis(20)).await;
-        }
-        assert_eq!(initial(at("[::]:1"), &["localhost:7".into()]).await.unwrap(), at("[fd00::2]:1"));
+        isolated("ip addr add fd00::2/64 dev eth0 nodad", async {
+            assert!(matches!(initial(at("0.0.0.0:1"), &[]).await, Err(StartError::NoAddress { .. })));
+            assert_eq!(initial(at("0.0.0.0:1"), &["localhost:7".into()]).await.unwrap(), at("127.0.0.1:1"));
+            // The kernel reports a new link as running only after a moment.
+            while Interfaces::read().routable().next().is_none() {
+                sleep(Duration::from_millis(20)).await;
+            }
+            assert_eq!(initial(at("[::]:1"), &["localhost:7".into()]).await.unwrap(), at("[fd00::2]:1"));
+        })
+        .await;
     }
 }

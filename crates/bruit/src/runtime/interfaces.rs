@@ -71,16 +71,17 @@ mod tests {
     use super::*;
     use crate::runtime::test_namespace::isolated;
 
-    #[test]
-    fn bindable_address_is_not_necessarily_local() {
+    #[tokio::test]
+    #[ignore = "needs root"]
+    async fn bindable_address_is_not_necessarily_local() {
         let setup = "ip addr add 10.1.0.1/24 dev eth0 && echo 1 >/proc/sys/net/ipv4/ip_nonlocal_bind";
-        if !isolated("runtime::interfaces::tests::bindable_address_is_not_necessarily_local", setup) {
-            return;
-        }
-        let [own, other]: [IpAddr; 2] = ["10.1.0.1", "10.1.0.2"].map(|ip| ip.parse().unwrap());
-        UdpSocket::bind((other, 0)).unwrap();
-        for interfaces in [Interfaces::read(), Interfaces(None)] {
-            assert!(interfaces.contains(own) && interfaces.contains([127, 0, 1, 1].into()) && !interfaces.contains(other));
-        }
+        isolated(setup, async {
+            let [own, other]: [IpAddr; 2] = ["10.1.0.1", "10.1.0.2"].map(|ip| ip.parse().unwrap());
+            UdpSocket::bind((other, 0)).unwrap();
+            for interfaces in [Interfaces::read(), Interfaces(None)] {
+                assert!(interfaces.contains(own) && interfaces.contains([127, 0, 1, 1].into()) && !interfaces.contains(other));
+            }
+        })
+        .await;
     }
 }

@@ -92,18 +92,19 @@ mod tests {
     use std::net::SocketAddr;
 
     #[tokio::test]
+    #[ignore = "needs root"]
     async fn a_global_ipv6_address_selects_its_interface() {
         let setup = "ip addr add fd00::1/64 dev eth0 nodad && ip addr add fd01::1/64 dev eth1 nodad";
-        if !isolated("runtime::ip_multicast::tests::a_global_ipv6_address_selects_its_interface", setup) {
-            return;
-        }
-        for (bind, group) in
-            [("[fd00::1]:0", "[ff02::77]:7947"), ("[fd01::1]:0", "[ff02::77]:7947"), ("[fd01::1]:0", "[ff05::77]:7947")]
-        {
-            let mut sockets = Sockets::bind(bind).await.unwrap();
-            let SocketAddr::V6(group) = sockets.join(group.parse().unwrap()).unwrap() else { panic!("not IPv6") };
-            let interface = socket2::SockRef::from(&sockets.udp).multicast_if_v6().unwrap();
-            assert_eq!((Some(interface), group.scope_id()), (Interfaces::read().index_of(sockets.local().ip()), interface));
-        }
+        isolated(setup, async {
+            for (bind, group) in
+                [("[fd00::1]:0", "[ff02::77]:7947"), ("[fd01::1]:0", "[ff02::77]:7947"), ("[fd01::1]:0", "[ff05::77]:7947")]
+            {
+                let mut sockets = Sockets::bind(bind).await.unwrap();
+                let SocketAddr::V6(group) = sockets.join(group.parse().unwrap()).unwrap() else { panic!("not IPv6") };
+                let interface = socket2::SockRef::from(&sockets.udp).multicast_if_v6().unwrap();
+                assert_eq!((Some(interface), group.scope_id()), (Interfaces::read().index_of(sockets.local().ip()), interface));
+            }
+        })
+        .await;
     }
 }

@@ -255,22 +255,20 @@ mod tests {
 
     #[cfg(target_os = "linux")]
     #[tokio::test]
+    #[ignore = "needs root"]
     async fn streams_to_several_nodes_share_the_ports_of_a_bound_address() {
         let ten_ports = "echo 40000 40009 >/proc/sys/net/ipv4/ip_local_port_range";
-        if !crate::runtime::test_namespace::isolated(
-            "runtime::sockets::tests::streams_to_several_nodes_share_the_ports_of_a_bound_address",
-            ten_ports,
-        ) {
-            return;
-        }
-        let local = SocketAddr::from(([127, 0, 0, 1], 7_000));
-        let (mut listeners, mut streams) = (Vec::new(), Vec::new());
-        for port in 7_001..7_004 {
-            let at = SocketAddr::from(([127, 0, 0, 1], port));
-            listeners.push(TcpListener::bind(at).await.expect("a free port"));
-            for _ in 0..5 {
-                streams.push(connect(local, at).await.expect("a free local port"));
+        crate::runtime::test_namespace::isolated(ten_ports, async {
+            let local = SocketAddr::from(([127, 0, 0, 1], 7_000));
+            let (mut listeners, mut streams) = (Vec::new(), Vec::new());
+            for port in 7_001..7_004 {
+                let at = SocketAddr::from(([127, 0, 0, 1], port));
+                listeners.push(TcpListener::bind(at).await.expect("a free port"));
+                for _ in 0..5 {
+                    streams.push(connect(local, at).await.expect("a free local port"));
+                }
             }
-        }
+        })
+        .await;
     }
 }

@@ -88,32 +88,36 @@ mod tests {
     use tokio::time::timeout;
 
     #[tokio::test]
+    #[ignore = "needs root"]
     async fn hosts_that_are_switched_off_do_not_block_datagrams_to_others() {
         // Unresolved datagrams stay queued for the whole test.
         let setup = "ip addr add 10.1.0.1/24 dev eth0 && echo 600000 >/proc/sys/net/ipv4/neigh/eth0/retrans_time_ms";
-        if !isolated("runtime::sockets::overflow::tests::hosts_that_are_switched_off_do_not_block_datagrams_to_others", setup) {
-            return;
-        }
-        for bind in ["10.1.0.1:7001", "0.0.0.0:7002", "[::]:7003"] {
-            let (mut sockets, peer) = (Sockets::bind(bind).await.unwrap(), UdpSocket::bind("10.1.0.1:0").await.unwrap());
-            sockets.udp.writable().await.unwrap();
-            let port = sockets.local().port();
-            for host in 0..2 * MAX_SOCKETS as u8 {
-                let dead = SocketAddr::from(([10, 1, 0, 2 + 80 * (port % 3) as u8 + host], 7946));
-                (0..100).for_each(|_| drop(sockets.send(&[0; 1200], dead)));
+        isolated(setup, async {
+            for bind in ["10.1.0.1:7001", "0.0.0.0:7002", "[::]:7003"] {
+                let (mut sockets, peer) = (Sockets::bind(bind).await.unwrap(), UdpSocket::bind("10.1.0.1:0").await.unwrap());
+                sockets.udp.writable().await.unwrap();
+                let port = sockets.local().port();
+                for host in 0..2 * MAX_SOCKETS as u8 {
+                    let dead = SocketAddr::from(([10, 1, 0, 2 + 80 * (port % 3) as u8 + host], 7946));
+                    (0..100).for_each(|_| drop(sockets.send(&[0; 1200], dead)));
+                }
+                assert_eq!(sockets.overflow.0.len(), MAX_SOCKETS, "{bind}: the main socket is full");
+                let exchange = async {
+                    sockets.send(b"ping", peer.local_addr().unwrap()).unwrap();
+                    let (_, from) = peer.recv_from(&mut [0; 8]).await.unwrap();
+                    assert_eq!(from, SocketAddr::from(([10, 1, 0, 1], port)));
+                    peer.send_to(b"ack", from).await.unwrap();
+                    assert_eq!(sockets.udp.recv(&mut [0; 8]).await.unwrap(), 3);
+                };
+                timeout(Duration::from_secs(120), exchange).await.unwrap();
+                let intruder = Socket::new(Domain::IPV4, Type::DGRAM, None).unwrap();
+                intruder.set_reuse_address(true).unwrap();
+                assert!(
+                    intruder.bind(&SocketAddr::from(([10, 1, 0, 1], port)).into()).is_err(),
+                    "{bind}: the port stays exclusive"
+                );
             }
-            assert_eq!(sockets.overflow.0.len(), MAX_SOCKETS, "{bind}: the main socket is full");
-            let exchange = async {
-                sockets.send(b"ping", peer.local_addr().unwrap()).unwrap();
-                let (_, from) = peer.recv_from(&mut [0; 8]).await.unwrap();
-                assert_eq!(from, SocketAddr::from(([10, 1, 0, 1], port)));
-                peer.send_to(b"ack", from).await.unwrap();
-                assert_eq!(sockets.udp.recv(&mut [0; 8]).await.unwrap(), 3);
-            };
-            timeout(Duration::from_secs(120), exchange).await.unwrap();
-            let intruder = Socket::new(Domain::IPV4, Type::DGRAM, None).unwrap();
-            intruder.set_reuse_address(true).unwrap();
-            assert!(intruder.bind(&SocketAddr::from(([10, 1, 0, 1], port)).into()).is_err(), "{bind}: the port stays exclusive");
-        }
+        })
+        .await;
     }
 }
