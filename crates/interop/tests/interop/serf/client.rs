@@ -4,6 +4,7 @@ use super::{keyring, vector};
 use bruit_interop::serf::{Client, ClientSession, Codec};
 use bruit_interop::{PollError, Session, Source};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
@@ -24,7 +25,19 @@ fn reply(name: &str) -> Step {
     Step::Reply(vector(name))
 }
 
+/// Keeps the paused clock from advancing, so that the client's timeouts cannot expire on a slow machine. Tokio does not advance
+/// it while a blocking task runs. That task ends with the test, or after two minutes if the test hangs.
+fn hold_clock() {
+    let (running, ended) = std::sync::mpsc::sync_channel::<()>(0);
+    tokio::task::spawn_blocking(move || ended.recv_timeout(Duration::from_secs(120)));
+    tokio::spawn(async move {
+        let _running = running;
+        std::future::pending::<()>().await;
+    });
+}
+
 async fn start(key_sizes: &[u8], script: Vec<Step>) -> (ClientSession, Requests) {
+    hold_clock();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let session = Client::new("", keyring(key_sizes)).unwrap().session(listener.local_addr().unwrap());
     let requests = Requests::default();
@@ -50,7 +63,7 @@ async fn start(key_sizes: &[u8], script: Vec<Step>) -> (ClientSession, Requests)
     (session, requests)
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn wrong_key_or_label_is_denied_after_one_request() {
     for (keys, step, remedy) in [
         (&[][..], reply("error-encrypted"), "pass the cluster's key"),
@@ -66,7 +79,7 @@ async fn wrong_key_or_label_is_denied_after_one_request() {
 }
 
 /// Consul replies like this while encryption is being enabled.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn plaintext_reply_to_an_encrypted_request_is_marked() {
     let (mut session, _) = start(&[32], vec![reply("protocol-2"), reply("encrypted-v1")]).await;
     assert!(session.poll().await.unwrap().is_unauthenticated);
@@ -75,7 +88,7 @@ async fn plaintext_reply_to_an_encrypted_request_is_marked() {
     assert!(!session.poll().await.unwrap().is_unauthenticated);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn client_switches_to_the_key_that_the_node_uses() {
     let script = vec![reply("error-encrypted"), reply("encrypted-v0"), reply("encrypted-v1"), reply("encrypted-v1")];
     let (mut session, requests) = start(&[24, 32, 16], script).await;
@@ -89,7 +102,7 @@ async fn client_switches_to_the_key_that_the_node_uses() {
     assert_ne!(requests[1], requests[2], "each request has its own nonce");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn node_that_stops_and_restarts_is_only_unreachable() {
     let partial = || Step::Reply(vector("protocol-2")[..100].to_vec());
     let script = vec![Step::Reset, partial(), reply("protocol-2"), Step::Reply(Vec::new()), Step::Reset, reply("protocol-2")];
@@ -100,7 +113,7 @@ async fn node_that_stops_and_restarts_is_only_unreachable() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn node_that_restarts_with_another_label_is_denied() {
     let (mut session, _) = start(&[], vec![reply("protocol-2"), Step::Reply(Vec::new()), Step::Reply(Vec::new())]).await;
     session.poll().await.unwrap();
@@ -108,7 +121,7 @@ async fn node_that_restarts_with_another_label_is_denied() {
     assert!(matches!(session.poll().await, Err(PollError::Denied(_))));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn other_service_is_recognised_without_waiting_for_it_to_close() {
     for (greeting, shown) in
         [(&b"SSH-2.0-OpenSSH_9.2\r\n"[..], "SSH-2.0"), (b"\r\nlogin: ", "\\r\\nlogin"), (b"\nWelcome", "Welcome")]
