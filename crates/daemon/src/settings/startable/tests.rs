@@ -2,8 +2,11 @@
 
 use crate::settings::{AgentOptions, Faults, KEY_FILE, Loaded, PREFIX, SETTINGS, Setting, load_with};
 use std::collections::BTreeMap;
-use std::net::TcpListener;
+use std::net::{Ipv4Addr, TcpListener};
 use std::time::Duration;
+
+/// A placeholder for an address that only one start of the agent uses.
+const OWN_ADDRESS: &str = "<own address>";
 
 fn load(variables: &[(&str, &str)]) -> Result<Loaded, Faults> {
     let last_wins: BTreeMap<_, _> = variables.iter().copied().collect();
@@ -58,25 +61,31 @@ async fn agent_starts_with_every_valid_configuration() {
     let paths = ["key", "key/below", "data", "new/data"].map(|name| scratch.join(name).display().to_string());
     // Every address is this test's own. Holding the port on one loopback address keeps other tests from being given it.
     let reserved = TcpListener::bind("127.0.0.1:0").unwrap();
-    let own = format!("127.77.0.1:{}", reserved.local_addr().unwrap().port());
+    let port = reserved.local_addr().unwrap().port();
+    // No address is bound twice: a child process that another test is spawning holds copies of all sockets until it executes.
+    let mut addresses = (Ipv4Addr::new(127, 77, 0, 1)..).map(|ip| format!("{ip}:{port}"));
     let (long, upstream) = ("n".repeat(128), reserved.local_addr().unwrap().to_string());
     let longer = "n".repeat(70_000);
     let extremes =
         ["0", "1", "3", "100", "0.1", "1ns", "10ms", "500000000000years", "1MiB", "1e30", "99999999999 TiB", "a=b", "é /%"];
     let bases: [&[(&str, &str)]; 3] = [
         &[("BRUIT_STATE_DETECTOR", "both"), ("BRUIT_EVENTS_SPREAD", "rumor"), (KEY_FILE, &paths[0])],
-        &[("BRUIT_MEMBERSHIP", "partial"), ("BRUIT_HTTP", &own)],
-        &[("BRUIT_RING", "ready"), ("BRUIT_FORWARD", &own), ("BRUIT_UPSTREAM", &upstream)],
+        &[("BRUIT_MEMBERSHIP", "partial"), ("BRUIT_HTTP", OWN_ADDRESS)],
+        &[("BRUIT_RING", "ready"), ("BRUIT_FORWARD", OWN_ADDRESS), ("BRUIT_UPSTREAM", &upstream)],
     ];
     for (setting, variable) in variables() {
         let values: Vec<&str> = match setting.flag.map_or("", |(_, placeholder)| placeholder) {
             "FILE" | "DIR" => paths.iter().map(String::as_str).collect(),
             address if address.contains("GROUP") => vec!["239.77.0.1:0", "[ff02::77]:0"],
-            address if address.contains("PORT") => vec![&own, "127.0.0.1:0"],
+            address if address.contains("PORT") => vec![OWN_ADDRESS, "127.0.0.1:0"],
             _ => setting.takes.split('`').skip(1).step_by(2).chain(extremes).chain([&*long, &longer]).collect(),
         };
         for (value, base) in values.iter().flat_map(|value| bases.map(|base| (value, base))) {
-            let all = [&[("BRUIT_BIND", "127.0.0.1:0")], base, &[(&variable, value)]].concat();
+            let address = addresses.next().unwrap();
+            let mut all = [&[("BRUIT_BIND", "127.0.0.1:0")], base, &[(&variable, value)]].concat();
+            for (_, value) in all.iter_mut().filter(|(_, value)| *value == OWN_ADDRESS) {
+                *value = &address;
+            }
             let Ok(loaded) = load(&all) else { continue };
             let started = start(&loaded).await;
             assert!(started.is_ok(), "{variable}={value:.40} with {base:?}: {started:?}");
