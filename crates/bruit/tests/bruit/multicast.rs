@@ -1,10 +1,11 @@
-//! Events over IP multicast on real sockets: one datagram per link, with gossip as the fallback.
+//! Events over IP multicast: one datagram per link, with gossip as the fallback.
 
 use crate::nodes::{count_live, join};
-use crate::wait::{TIMEOUT, next_event};
-use bruit::{Event, Events, KeyRing, Node, StartError};
+use crate::wait::{next_event, until, until_that};
+use bruit::testkit::for_each_seed;
+use bruit::{Event, Events, KeyRing, Node, Partition, StartError};
 use std::net::{Ipv4Addr, SocketAddr};
-use tokio::time::timeout;
+use std::time::Duration;
 
 /// Returns a group that is unique to this process and test, to keep concurrent test runs apart.
 fn group(test: u8) -> SocketAddr {
@@ -30,10 +31,7 @@ async fn cluster(n: usize, group: SocketAddr, keys: Option<KeyRing>) -> Vec<Node
         nodes.push(node);
     }
     for node in &nodes {
-        let mut events = node.events();
-        while count_live(node).await < n {
-            timeout(TIMEOUT, events.next()).await.expect("the cluster converges");
-        }
+        until_that("the cluster converges", async || count_live(node).await == n).await;
     }
     nodes
 }
@@ -43,27 +41,61 @@ async fn delivered(events: &mut Events<Event>) -> u8 {
     next_event(events, |e| if let Event::Delivered(event) = e { Some(event.hop) } else { None }).await
 }
 
+/// Has every other node exchange datagrams with `sender`. A node accepts an encrypted multicast only from a session that it
+/// trusts, and learning of a member by gossip does not establish that trust.
+async fn establish_sessions(nodes: &[Node], sender: &Node) {
+    for node in nodes.iter().filter(|node| node.name() != sender.name()) {
+        until_that("the sender replies", async || node.ping(sender.name()).await.unwrap().is_some()).await;
+    }
+}
+
 /// Eight nodes are in the multicast group, and one is not.
-#[tokio::test]
-async fn one_datagram_reaches_the_group_and_gossip_reaches_the_rest() {
+#[test]
+fn one_datagram_reaches_the_group_and_gossip_reaches_the_rest() {
     for keys in [None, Some(KeyRing::generate([7; 32]))] {
-        let nodes = cluster(9, group(keys.is_some().into()), keys).await;
-        let mut events: Vec<_> = nodes.iter().map(Node::events).collect();
-        nodes[2].event("deploy", b"v2").await.unwrap();
-        let mut hops = Vec::new();
-        for events in &mut events {
-            hops.push(delivered(events).await);
+        for_each_seed([1], async |network| {
+            let nodes = network.host("host").run(cluster(9, "239.77.0.1:7947".parse().unwrap(), keys.clone())).await;
+            establish_sessions(&nodes, &nodes[2]).await;
+            // A node multicasts the event again if the gossip copy arrives first. Without latency, packets stay in order.
+            network.set_latency(Duration::ZERO);
+            let mut events: Vec<_> = nodes.iter().map(Node::events).collect();
+            nodes[2].event("deploy", b"v2").await.unwrap();
+            let mut hops = Vec::new();
+            for events in &mut events {
+                hops.push(delivered(events).await);
+            }
+            assert_eq!(hops[2], 0);
+            let mut sum = (0, 0);
+            for (i, node) in nodes[..8].iter().enumerate() {
+                let group = node.multicast_group().await.unwrap().expect("a group");
+                assert!(i == 2 || hops[i] == 1, "{hops:?}");
+                assert_eq!(group.refused(), [], "node {i}");
+                sum = (sum.0 + group.sent, sum.1 + group.received);
+            }
+            assert_eq!(sum, (1, 7), "one datagram is sent and seven nodes receive it");
+            assert!(nodes[8].multicast_group().await.unwrap().is_none() && hops[8] >= 1);
+        });
+    }
+}
+
+#[tokio::test]
+async fn one_datagram_reaches_every_real_socket_in_the_group() {
+    for keys in [None, Some(KeyRing::generate([7; 32]))] {
+        let nodes = cluster(4, group(keys.is_some().into()), keys).await;
+        let sender = &nodes[0];
+        let receivers = &nodes[1..3];
+        establish_sessions(&nodes, sender).await;
+        let mut events: Vec<_> = receivers.iter().map(Node::events).collect();
+        // The sender can reach only the group, so no gossip copy competes with the multicast.
+        sender.faults().partition(Partition::These(nodes[1..].iter().map(Node::local_addr).collect())).await.unwrap();
+        sender.event("deploy", b"v2").await.unwrap();
+        let counters = async |node: &Node| node.multicast_group().await.unwrap().expect("a group");
+        for (node, events) in receivers.iter().zip(&mut events) {
+            delivered(events).await;
+            until(async || counters(node).await.received == 1).await;
+            assert_eq!(counters(node).await.refused(), []);
         }
-        assert_eq!(hops[2], 0);
-        let mut sum = (0, 0);
-        for (i, node) in nodes[..8].iter().enumerate() {
-            let group = node.multicast_group().await.unwrap().expect("a group");
-            assert!(i == 2 || hops[i] == 1, "{hops:?}");
-            assert_eq!(group.refused(), [], "node {i}");
-            sum = (sum.0 + group.sent, sum.1 + group.received);
-        }
-        assert_eq!(sum, (1, 7), "one datagram is sent and seven nodes receive it");
-        assert!(nodes[8].multicast_group().await.unwrap().is_none() && hops[8] >= 1);
+        assert_eq!(counters(sender).await.sent, 1);
     }
 }
 
@@ -86,11 +118,6 @@ async fn garbage_to_the_group_is_refused_and_counted() {
         outsider.send_to(&vec![0xD6; n], &at.into()).unwrap();
     }
     let refused = async || nodes[0].multicast_group().await.unwrap().unwrap().refused().iter().map(|x| x.1).sum::<u64>();
-    let all = async {
-        while refused().await < 100 {
-            tokio::task::yield_now().await;
-        }
-    };
-    timeout(TIMEOUT, all).await.expect("all are refused");
+    until_that("all are refused", async || refused().await >= 100).await;
     assert_eq!(nodes[0].members().await.unwrap().len(), 2);
 }
