@@ -1,7 +1,8 @@
-//! Aggregate queries on real sockets.
+//! Aggregate queries.
 #![cfg(feature = "aggregate")]
 
 use crate::nodes::{count_live, join, named};
+use crate::simulation::in_simulation;
 use crate::wait::{TIMEOUT, until};
 use bruit::{AggregateConfig, CallError, Filter, Node, Profile, Query};
 use std::time::Duration;
@@ -55,46 +56,49 @@ async fn query_aggregates_over_all_members() {
     assert_eq!(unknown.unwrap_err().to_string(), "no member has a gauge named \"lod\"; existing gauges: load");
 }
 
-#[tokio::test]
-async fn unresponsive_members_and_those_without_the_feature_are_missing() {
-    let mut nodes = cluster(&["a1", "a2", "b3"]).await;
-    let without = start("c4", None).await;
-    join(&without, &nodes[0]).await;
-    for node in &nodes {
-        until(async || count_live(node).await >= 4).await;
-    }
-    assert!(matches!(without.aggregate().set("load", 1.0).await, Err(CallError::NoAggregate)));
-    nodes.pop().unwrap().stop().await;
-    let mut all = timeout(TIMEOUT, nodes[0].aggregate().query(load(), Duration::from_secs(4))).await.unwrap().unwrap();
-    all.missing.sort();
-    assert_eq!((all.sum, all.answered, &all.missing[..]), (3.0, 2, &["b3".into(), "c4".into()][..]));
+#[test]
+fn unresponsive_members_and_those_without_the_feature_are_missing() {
+    in_simulation(async || {
+        let mut nodes = cluster(&["a1", "a2", "b3"]).await;
+        let without = start("c4", None).await;
+        join(&without, &nodes[0]).await;
+        for node in &nodes {
+            until(async || count_live(node).await >= 4).await;
+        }
+        assert!(matches!(without.aggregate().set("load", 1.0).await, Err(CallError::NoAggregate)));
+        nodes.pop().unwrap().stop().await;
+        let mut all = timeout(TIMEOUT, nodes[0].aggregate().query(load(), Duration::from_secs(4))).await.unwrap().unwrap();
+        all.missing.sort();
+        assert_eq!((all.sum, all.answered, &all.missing[..]), (3.0, 2, &["b3".into(), "c4".into()][..]));
+    });
 }
 
-#[tokio::test]
-async fn standing_query_results_reach_all_members() {
-    let nodes = cluster(&["a1", "a2", "b3"]).await;
-    let mut watch = nodes[2].aggregate().watch(load()).await.unwrap();
-    let first = timeout(TIMEOUT, watch.next()).await.unwrap().unwrap();
-    assert_eq!((first.sum, first.expected()), (6.0, 3));
-    nodes[0].aggregate().set("load", 10.0).await.unwrap();
-    let changed = async { while watch.next().await.unwrap().sum != 15.0 {} };
-    timeout(TIMEOUT, changed).await.unwrap();
-    let is_fresh =
-        async || matches!(&nodes[1].aggregate().standing_results().await.unwrap()[..], [one] if one.age < Duration::from_secs(5));
-    until(is_fresh).await;
-    drop(watch);
-    // The standing query ends ten seconds after its last watch is dropped.
-    let over = async {
-        let mut last = Duration::MAX;
-        loop {
-            let results = nodes[1].aggregate().standing_results().await.unwrap();
-            let Some(results) = results.first() else { return };
-            if results.age > Duration::from_secs(3) && results.age > last {
-                return;
+#[test]
+fn standing_query_results_reach_all_members() {
+    in_simulation(async || {
+        let nodes = cluster(&["a1", "a2", "b3"]).await;
+        let mut watch = nodes[2].aggregate().watch(load()).await.unwrap();
+        let first = timeout(TIMEOUT, watch.next()).await.unwrap().unwrap();
+        assert_eq!((first.sum, first.expected()), (6.0, 3));
+        nodes[0].aggregate().set("load", 10.0).await.unwrap();
+        let changed = async { while watch.next().await.unwrap().sum != 15.0 {} };
+        timeout(TIMEOUT, changed).await.unwrap();
+        let is_fresh = async || matches!(&nodes[1].aggregate().standing_results().await.unwrap()[..], [one] if one.age < Duration::from_secs(5));
+        until(is_fresh).await;
+        drop(watch);
+        // The standing query ends ten seconds after its last watch is dropped.
+        let over = async {
+            let mut last = Duration::MAX;
+            loop {
+                let results = nodes[1].aggregate().standing_results().await.unwrap();
+                let Some(results) = results.first() else { return };
+                if results.age > Duration::from_secs(3) && results.age > last {
+                    return;
+                }
+                last = results.age;
+                sleep(Duration::from_millis(200)).await;
             }
-            last = results.age;
-            sleep(Duration::from_millis(200)).await;
-        }
-    };
-    timeout(TIMEOUT, over).await.unwrap();
+        };
+        timeout(TIMEOUT, over).await.unwrap();
+    });
 }

@@ -1,6 +1,7 @@
 //! Every `next` that queries the node's task makes progress when each call is cancelled after one poll, as in a busy `select!`.
 
 use crate::nodes::{join, named};
+use crate::simulation::in_simulation;
 use bruit::Filter;
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
@@ -28,53 +29,61 @@ async fn retry<T>(mut poll: impl FnMut() -> Poll<T>) -> T {
 
 fn assert_thread_safe(_: &(impl Send + Sync + Unpin)) {}
 
-#[tokio::test]
-async fn live_members() {
-    let node = named("a").start().await.unwrap();
-    let mut live = node.watch_members(Filter::parse(["role=web"]).unwrap());
-    assert_thread_safe(&live);
-    assert_eq!(retry(|| poll_once(live.next())).await.unwrap().len(), 0);
-    let web = named("b").tag("role", "web").start().await.unwrap();
-    join(&web, &node).await;
-    assert_eq!(retry(|| poll_once(live.next())).await.unwrap().len(), 1);
+#[test]
+fn live_members() {
+    in_simulation(async || {
+        let node = named("a").start().await.unwrap();
+        let mut live = node.watch_members(Filter::parse(["role=web"]).unwrap());
+        assert_thread_safe(&live);
+        assert_eq!(retry(|| poll_once(live.next())).await.unwrap().len(), 0);
+        let web = named("b").tag("role", "web").start().await.unwrap();
+        join(&web, &node).await;
+        assert_eq!(retry(|| poll_once(live.next())).await.unwrap().len(), 1);
+    });
 }
 
 /// More requests than the node's queue holds, from streams that are then not polled, must not block other callers.
-#[tokio::test]
-async fn abandoned_requests_do_not_block_the_node() {
-    let node = named("a").start().await.unwrap();
-    let mut streams: Vec<_> = (0..500).map(|_| node.watch_members(Filter::parse(["role=web"]).unwrap())).collect();
-    assert!(streams.iter_mut().all(|live| poll_once(live.next()).is_pending()));
-    timeout(DEADLINE, node.members()).await.unwrap().unwrap();
-    for live in &mut streams {
-        assert!(retry(|| poll_once(live.next())).await.is_some());
-    }
+#[test]
+fn abandoned_requests_do_not_block_the_node() {
+    in_simulation(async || {
+        let node = named("a").start().await.unwrap();
+        let mut streams: Vec<_> = (0..500).map(|_| node.watch_members(Filter::parse(["role=web"]).unwrap())).collect();
+        assert!(streams.iter_mut().all(|live| poll_once(live.next()).is_pending()));
+        timeout(DEADLINE, node.members()).await.unwrap().unwrap();
+        for live in &mut streams {
+            assert!(retry(|| poll_once(live.next())).await.is_some());
+        }
+    });
 }
 
 #[cfg(feature = "kv")]
-#[tokio::test]
-async fn database_watch() {
-    use bruit::kv::{Config, Cursor, WatchEvent};
+#[test]
+fn database_watch() {
+    in_simulation(async || {
+        use bruit::kv::{Config, Cursor, WatchEvent};
 
-    let node = named("a").kv(Config::default()).start().await.unwrap();
-    assert!(node.kv().ready(DEADLINE).await.unwrap());
-    let mut watch = node.kv().watch("", Some(Cursor::default())).await.unwrap();
-    assert_thread_safe(&watch);
-    assert_eq!(retry(|| poll_once(watch.next())).await, Some(WatchEvent::Gap));
-    assert_eq!(retry(|| poll_once(watch.next())).await, Some(WatchEvent::Caught));
-    for key in ["a", "b", "c"] {
-        assert!(poll_once(watch.next()).is_pending());
-        node.kv().put(key, "").await.unwrap();
-        assert!(matches!(retry(|| poll_once(watch.next())).await, Some(WatchEvent::Put(entry)) if entry.key == key));
-    }
+        let node = named("a").kv(Config::default()).start().await.unwrap();
+        assert!(node.kv().ready(DEADLINE).await.unwrap());
+        let mut watch = node.kv().watch("", Some(Cursor::default())).await.unwrap();
+        assert_thread_safe(&watch);
+        assert_eq!(retry(|| poll_once(watch.next())).await, Some(WatchEvent::Gap));
+        assert_eq!(retry(|| poll_once(watch.next())).await, Some(WatchEvent::Caught));
+        for key in ["a", "b", "c"] {
+            assert!(poll_once(watch.next()).is_pending());
+            node.kv().put(key, "").await.unwrap();
+            assert!(matches!(retry(|| poll_once(watch.next())).await, Some(WatchEvent::Put(entry)) if entry.key == key));
+        }
+    });
 }
 
 #[cfg(feature = "aggregate")]
-#[tokio::test]
-async fn aggregate_watch() {
-    let node = named("a").aggregate(bruit::AggregateConfig::default()).start().await.unwrap();
-    node.aggregate().set("load", 2.0).await.unwrap();
-    let mut watch = node.aggregate().watch(bruit::Query::of("load").unwrap()).await.unwrap();
-    assert_thread_safe(&watch);
-    assert_eq!(retry(|| poll_once(watch.next())).await.unwrap().sum, 2.0);
+#[test]
+fn aggregate_watch() {
+    in_simulation(async || {
+        let node = named("a").aggregate(bruit::AggregateConfig::default()).start().await.unwrap();
+        node.aggregate().set("load", 2.0).await.unwrap();
+        let mut watch = node.aggregate().watch(bruit::Query::of("load").unwrap()).await.unwrap();
+        assert_thread_safe(&watch);
+        assert_eq!(retry(|| poll_once(watch.next())).await.unwrap().sum, 2.0);
+    });
 }

@@ -1,16 +1,17 @@
 //! Restarts, locking and corruption of a node's data directory.
 
-use crate::nodes::named;
+use crate::nodes::{named, on_reserved_port};
 use crate::programs::example;
-use crate::wait::{TIMEOUT, next_event, restart, until_event, until_that};
+use crate::simulation::in_simulation;
+#[cfg(feature = "kv")]
+use crate::wait::TIMEOUT;
+use crate::wait::{next_event, restart, until_event, until_that};
 use bruit::{Event, Node, Operation, StartError, Status};
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
-use std::time::Duration;
-use tokio::time::timeout;
 
 /// A temporary directory that is removed on drop.
 struct Dir(PathBuf);
@@ -52,7 +53,12 @@ async fn names(node: &Node) -> Vec<String> {
 
 /// Starts a converged cluster of three nodes, each with its own data directory.
 async fn three_nodes(dir: &Dir) -> [Node; 3] {
-    let nodes = [start(dir, "a").await, start(dir, "b").await, start(dir, "c").await];
+    let start = async |name: &str| on_reserved_port(name).data_dir(dir.of(name)).start().await.expect("the node starts");
+    form_cluster([start("a").await, start("b").await, start("c").await]).await
+}
+
+/// Joins the nodes, and waits until each has both joins on disk.
+async fn form_cluster(nodes: [Node; 3]) -> [Node; 3] {
     for node in &nodes[1..] {
         node.on_behalf_of("alice").join([nodes[0].local_addr().to_string()]).await.expect("the join succeeds");
     }
@@ -136,18 +142,20 @@ async fn full_cluster_restart_needs_no_seeds() {
     }
 }
 
-#[tokio::test]
-async fn history_entries_outlive_the_node_that_recorded_them() {
-    let dir = Dir::new();
-    let [a, b, c] = three_nodes(&dir).await;
-    assert!(names(&a).await.iter().all(|line| line.ends_with("alice")));
-    c.on_behalf_of("bob@desk").leave().await.unwrap();
-    until_that("the leave entry is replicated", || async { names(&a).await.contains(&"leave c bob@desk".into()) }).await;
-    a.force_leave("c", true).await.unwrap();
-    until_that("the entries replicate", || async { names(&b).await.contains(&"prune c a".into()) }).await;
-    assert_eq!(names(&a).await, names(&b).await);
-    assert!(a.force_leave("unknown", false).await.is_err());
-    assert_eq!(names(&a).await.len(), 4, "a refused action is not recorded");
+#[test]
+fn history_entries_outlive_the_node_that_recorded_them() {
+    in_simulation(async || {
+        let start = async |name: &str| named(name).data_dir(name).start().await.expect("the node starts");
+        let [a, b, c] = form_cluster([start("a").await, start("b").await, start("c").await]).await;
+        assert!(names(&a).await.iter().all(|line| line.ends_with("alice")));
+        c.on_behalf_of("bob@desk").leave().await.unwrap();
+        until_that("the leave entry is replicated", || async { names(&a).await.contains(&"leave c bob@desk".into()) }).await;
+        a.force_leave("c", true).await.unwrap();
+        until_that("the entries replicate", || async { names(&b).await.contains(&"prune c a".into()) }).await;
+        assert_eq!(names(&a).await, names(&b).await);
+        assert!(a.force_leave("unknown", false).await.is_err());
+        assert_eq!(names(&a).await.len(), 4, "a refused action is not recorded");
+    });
 }
 
 #[tokio::test]
@@ -329,7 +337,7 @@ async fn store_refuses_writes_while_any_log_is_missing() {
         assert!(node.kv().ready(TIMEOUT).await.unwrap());
         node.kv().put("k", "old").await.unwrap();
         std::fs::rename(dir.of("a").join(log), dir.of("moved")).unwrap();
-        timeout(TIMEOUT, node.handle().wait_for_storage(true)).await.expect("the loss is noticed").unwrap();
+        tokio::time::timeout(TIMEOUT, node.handle().wait_for_storage(true)).await.expect("the loss is noticed").unwrap();
         assert!(matches!(node.kv().put("k", "new").await, Err(CallError::Kv(Refused::Disk))), "{log}");
         assert!(matches!(node.kv().delete("k").await, Err(CallError::Kv(Refused::Disk))), "{log}");
         std::fs::rename(dir.of("moved"), dir.of("a").join(log)).unwrap();
@@ -360,16 +368,18 @@ async fn shared_key_is_acknowledged_only_once_it_is_on_disk() {
 }
 
 #[cfg(feature = "kv")]
-#[tokio::test]
-async fn shared_key_is_refused_by_a_store_that_has_handed_over() {
-    use bruit::CallError;
-    use bruit::kv::{Config, Refused};
-    let node = Node::bind("127.0.0.1:0").state(bruit::StateConfig::default()).kv(Config::default()).start().await.unwrap();
-    assert!(node.kv().ready(TIMEOUT).await.unwrap());
-    node.state().set_in("ns", "k", "1").await.unwrap();
-    node.kv().hand_over(TIMEOUT).await.unwrap();
-    assert!(matches!(node.state().set_in("ns", "k", "2").await, Err(CallError::Kv(Refused::NotWhole))));
-    assert!(matches!(node.state().remove_in("ns", "k").await, Err(CallError::Kv(Refused::NotWhole))));
+#[test]
+fn shared_key_is_refused_by_a_store_that_has_handed_over() {
+    in_simulation(async || {
+        use bruit::CallError;
+        use bruit::kv::{Config, Refused};
+        let node = Node::bind("127.0.0.1:0").state(bruit::StateConfig::default()).kv(Config::default()).start().await.unwrap();
+        assert!(node.kv().ready(TIMEOUT).await.unwrap());
+        node.state().set_in("ns", "k", "1").await.unwrap();
+        node.kv().hand_over(TIMEOUT).await.unwrap();
+        assert!(matches!(node.state().set_in("ns", "k", "2").await, Err(CallError::Kv(Refused::NotWhole))));
+        assert!(matches!(node.state().remove_in("ns", "k").await, Err(CallError::Kv(Refused::NotWhole))));
+    });
 }
 
 #[cfg(feature = "kv")]
@@ -379,7 +389,7 @@ async fn shared_key_is_stored_by_a_replica_that_is_not_synced() {
     let builder = Node::bind("127.0.0.1:0").data_dir(dir.of("a")).seeds([silent_seed.local_addr().unwrap().to_string()]);
     let node = builder.state(bruit::StateConfig::default()).kv(bruit::kv::Config::default()).start().await.unwrap();
     node.state().set_in("ns", "k", "stored-value").await.unwrap();
-    assert!(!node.kv().ready(Duration::ZERO).await.unwrap());
+    assert!(!node.kv().ready(std::time::Duration::ZERO).await.unwrap());
     let log = std::fs::read(dir.of("a").join("kv")).unwrap();
     assert!(log.windows(12).any(|bytes| bytes == b"stored-value"));
     node.stop().await;

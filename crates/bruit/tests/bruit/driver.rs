@@ -1,9 +1,10 @@
-//! The driver on real sockets, running a minimal test protocol.
+//! The driver, running a minimal test protocol.
 
 use crate::common::{Event, Probe, ping, probe, wait};
 use crate::ports;
+use crate::simulation::in_simulation;
 use crate::wait::{TIMEOUT, until};
-use bruit::{Driver, Partition, StartError};
+use bruit::{Driver, Encrypt, Partition, StartError};
 use bruit_proto::{CloseReason, Duration};
 use tokio::net::TcpStream;
 
@@ -16,7 +17,9 @@ async fn datagrams_make_a_round_trip() {
 
 #[tokio::test]
 async fn one_socket_serves_ipv4_and_ipv6() {
-    let both = probe("[::]:0").await;
+    // A machine without a network has no address that the node could detect.
+    let driver = Driver::bind("[::]:0").advertise("[::1]:0".parse().unwrap()).encrypt(Encrypt::Off);
+    let both = driver.run(|_| Probe::default()).await.unwrap();
     let port = both.local_addr().port();
     ping(&probe("127.0.0.1:0").await, ([127, 0, 0, 1], port).into()).await;
     ping(&probe("[::1]:0").await, format!("[::1]:{port}").parse().unwrap()).await;
@@ -45,18 +48,20 @@ async fn connection_to_a_closed_port_is_refused() {
     assert_eq!(wait(&mut events, closed).await, CloseReason::Refused);
 }
 
-#[tokio::test]
-async fn partition_drops_packets_and_times_out_connections() {
-    let (a, b) = (probe("127.0.0.1:0").await, probe("127.0.0.1:0").await);
-    a.faults().partition(Partition::These(vec![b.local_addr()])).await.unwrap();
-    let mut events = a.events();
-    let contact = a.contact(b.local_addr()).await.unwrap();
-    a.command(move |p, cx| p.ping(cx, contact, 9)).await.unwrap();
-    a.command(move |p, cx| p.send_blob(cx, contact, 1, Duration::from_millis(100))).await.unwrap();
-    assert_eq!(wait(&mut events, closed).await, CloseReason::Late);
-    assert_eq!((a.traffic().packets_faulted, b.traffic().packets_in), (1, 0));
-    a.faults().partition(Partition::Nobody).await.unwrap();
-    ping(&a, b.local_addr()).await;
+#[test]
+fn partition_drops_packets_and_times_out_connections() {
+    in_simulation(async || {
+        let (a, b) = (probe("127.0.0.1:0").await, probe("127.0.0.1:0").await);
+        a.faults().partition(Partition::These(vec![b.local_addr()])).await.unwrap();
+        let mut events = a.events();
+        let contact = a.contact(b.local_addr()).await.unwrap();
+        a.command(move |p, cx| p.ping(cx, contact, 9)).await.unwrap();
+        a.command(move |p, cx| p.send_blob(cx, contact, 1, Duration::from_millis(100))).await.unwrap();
+        assert_eq!(wait(&mut events, closed).await, CloseReason::Late);
+        assert_eq!((a.traffic().packets_faulted, b.traffic().packets_in), (1, 0));
+        a.faults().partition(Partition::Nobody).await.unwrap();
+        ping(&a, b.local_addr()).await;
+    });
 }
 
 #[tokio::test]
@@ -70,34 +75,49 @@ async fn new_partition_resets_open_connections() {
     assert_eq!(wait(&mut ours, closed).await, CloseReason::Reset);
 }
 
-#[tokio::test]
-async fn paused_node_is_notified_of_the_pause_on_resume() {
-    let (a, b) = (probe("127.0.0.1:0").await, probe("127.0.0.1:0").await);
-    let mut theirs = b.events();
-    let paused = b.faults().pause().await.unwrap();
-    let contact = a.contact(b.local_addr()).await.unwrap();
-    a.command(move |p, cx| p.ping(cx, contact, 5)).await.unwrap();
-    assert!(tokio::time::timeout(Duration::from_millis(900), theirs.next()).await.is_err(), "a paused node emits no events");
-    drop(paused);
-    let lost = wait(&mut theirs, |e| match e {
-        Event::Paused(lost) => Some(*lost),
-        Event::Pinged(_) => panic!("a packet was handled before the pause was reported"),
-        _ => None,
+#[test]
+fn paused_node_is_notified_of_the_pause_on_resume() {
+    in_simulation(async || {
+        let (a, b) = (probe("127.0.0.1:0").await, probe("127.0.0.1:0").await);
+        let mut theirs = b.events();
+        let paused = b.faults().pause().await.unwrap();
+        let contact = a.contact(b.local_addr()).await.unwrap();
+        a.command(move |p, cx| p.ping(cx, contact, 5)).await.unwrap();
+        assert!(tokio::time::timeout(Duration::from_millis(900), theirs.next()).await.is_err(), "a paused node emits no events");
+        drop(paused);
+        let lost = wait(&mut theirs, |e| match e {
+            Event::Paused(lost) => Some(*lost),
+            Event::Pinged(_) => panic!("a packet was handled before the pause was reported"),
+            _ => None,
+        });
+        let lost = lost.await;
+        assert!(lost >= Duration::from_millis(700), "{lost:?}");
+        wait(&mut theirs, |e| (*e == Event::Pinged(5)).then_some(())).await;
     });
-    let lost = lost.await;
-    assert!(lost >= Duration::from_millis(700), "{lost:?}");
-    wait(&mut theirs, |e| (*e == Event::Pinged(5)).then_some(())).await;
+}
+
+#[test]
+fn a_stopped_node_frees_its_port() {
+    in_simulation(async || {
+        let a = probe("127.0.0.1:0").await;
+        let at = a.local_addr().to_string();
+        assert!(matches!(Driver::bind(&at).run(|_| Probe::default()).await, Err(StartError::InUse { .. })));
+        a.stop().await;
+        assert!(!a.is_running());
+        assert!(a.inspect(|_| ()).await.is_err());
+        drop(probe(&at).await);
+    });
 }
 
 #[tokio::test]
-async fn a_stopped_node_frees_its_port() {
-    let a = probe("127.0.0.1:0").await;
-    let at = a.local_addr().to_string();
-    assert!(matches!(Driver::bind(&at).run(|_| Probe::default()).await, Err(StartError::InUse { .. })));
+async fn a_stopped_node_closes_its_real_sockets() {
+    let at = ports::address();
+    let a = probe(&at).await;
+    let bind = async || Driver::bind(&at).run(|_| Probe::default()).await;
+    assert!(matches!(bind().await, Err(StartError::InUse { .. })));
     a.stop().await;
-    assert!(!a.is_running());
-    assert!(a.inspect(|_| ()).await.is_err());
-    drop(probe(&at).await);
+    // A child process that another test is spawning holds copies of all sockets until it executes.
+    until(async || bind().await.is_ok()).await;
 }
 
 #[tokio::test]

@@ -1,6 +1,7 @@
-//! Encryption on real sockets: admission by key, key rotation and key files.
+//! Encryption: admission by key, key rotation and key files.
 
 use crate::nodes::named;
+use crate::simulation::in_simulation;
 use crate::wait::until_event;
 use bruit::{CallError, Encrypt, Event, Events, JoinError, KeyFileError, KeyRing, Node, StartError, read_keys};
 use std::path::PathBuf;
@@ -30,63 +31,74 @@ fn file(name: &str, text: &str) -> PathBuf {
 }
 
 #[tokio::test]
-async fn only_nodes_with_the_key_can_join() {
-    let (one, two) = (start("one", keys(&[7])).await, start("two", keys(&[7])).await);
+async fn nodes_with_the_same_key_join_and_deliver_events() {
+    let one = start("one", keys(&[7])).await;
+    let two = start("two", keys(&[7])).await;
     join(&two, &one).await.expect("the same key");
     let mut events = two.events();
     one.event("deploy", b"v2").await.unwrap();
     delivered(&mut events, "deploy").await;
-
-    let outsider = start("outsider", keys(&[8])).await;
-    let bare = named("bare").start().await.unwrap();
-    for node in [&outsider, &bare] {
-        assert!(matches!(join(node, &one).await, Err(JoinError::Unreachable { .. })));
-        assert_eq!(node.members().await.unwrap().len(), 1);
-    }
-    assert_eq!(one.members().await.unwrap().len(), 2);
-    let counters = one.counters().await.unwrap();
-    let reasons: Vec<&str> = counters.rejected().iter().map(|r| r.0).collect();
-    assert!(
-        reasons.contains(&"stream in the open") && reasons.contains(&"stream damaged, of another key or cluster")
-            || reasons.contains(&"sealed by a key that is not ours"),
-        "{reasons:?}"
-    );
-    assert!(counters.dropped().unspoken >= 2);
 }
 
-#[tokio::test]
-async fn running_cluster_enables_encryption_and_rotates_keys() {
-    let mut nodes = Vec::new();
-    for name in ["one", "two", "three"] {
-        nodes.push(named(name).start().await.unwrap());
-    }
-    for node in &nodes[1..] {
-        join(node, &nodes[0]).await.unwrap();
-    }
-    let mut events: Vec<_> = nodes.iter().map(Node::events).collect();
-    let steps = [
-        (Encrypt::Permissive, vec![7]),
-        (Encrypt::Require, vec![7]),
-        (Encrypt::Require, vec![7, 8]),
-        (Encrypt::Require, vec![8, 7]),
-        (Encrypt::Require, vec![8]),
-    ];
-    for (i, (encrypt, ring)) in steps.into_iter().enumerate() {
-        for (j, node) in nodes.iter().enumerate() {
-            node.set_encryption(encrypt, Some(keys(&ring))).await.unwrap();
-            let name = format!("{i}-{j}");
-            nodes[(j + 1) % 3].event(&name, b"").await.unwrap();
-            for events in &mut events {
-                delivered(events, &name).await;
+#[test]
+fn only_nodes_with_the_key_can_join() {
+    in_simulation(async || {
+        let one = start("one", keys(&[7])).await;
+        let two = start("two", keys(&[7])).await;
+        join(&two, &one).await.expect("the same key");
+        let outsider = start("outsider", keys(&[8])).await;
+        let bare = named("bare").start().await.unwrap();
+        for node in [&outsider, &bare] {
+            assert!(matches!(join(node, &one).await, Err(JoinError::Unreachable { .. })));
+            assert_eq!(node.members().await.unwrap().len(), 1);
+        }
+        assert_eq!(one.members().await.unwrap().len(), 2);
+        let counters = one.counters().await.unwrap();
+        let reasons: Vec<&str> = counters.rejected().iter().map(|r| r.0).collect();
+        assert!(
+            reasons.contains(&"stream in the open") && reasons.contains(&"stream damaged, of another key or cluster")
+                || reasons.contains(&"sealed by a key that is not ours"),
+            "{reasons:?}"
+        );
+        assert!(counters.dropped().unspoken >= 2);
+    });
+}
+
+#[test]
+fn running_cluster_enables_encryption_and_rotates_keys() {
+    in_simulation(async || {
+        let mut nodes = Vec::new();
+        for name in ["one", "two", "three"] {
+            nodes.push(named(name).start().await.unwrap());
+        }
+        for node in &nodes[1..] {
+            join(node, &nodes[0]).await.unwrap();
+        }
+        let mut events: Vec<_> = nodes.iter().map(Node::events).collect();
+        let steps = [
+            (Encrypt::Permissive, vec![7]),
+            (Encrypt::Require, vec![7]),
+            (Encrypt::Require, vec![7, 8]),
+            (Encrypt::Require, vec![8, 7]),
+            (Encrypt::Require, vec![8]),
+        ];
+        for (i, (encrypt, ring)) in steps.into_iter().enumerate() {
+            for (j, node) in nodes.iter().enumerate() {
+                node.set_encryption(encrypt, Some(keys(&ring))).await.unwrap();
+                let name = format!("{i}-{j}");
+                nodes[(j + 1) % 3].event(&name, b"").await.unwrap();
+                for events in &mut events {
+                    delivered(events, &name).await;
+                }
             }
         }
-    }
-    assert_eq!(nodes[0].key_ids().await.unwrap(), keys(&[8]).ids().collect::<Vec<_>>());
-    let late = start("late", keys(&[7])).await;
-    assert!(join(&late, &nodes[0]).await.is_err(), "the retired key is rejected");
-    late.set_encryption(Encrypt::Require, Some(keys(&[8]))).await.unwrap();
-    join(&late, &nodes[0]).await.unwrap();
-    assert!(matches!(late.set_encryption(Encrypt::Permissive, None).await, Err(CallError::NoKey)));
+        assert_eq!(nodes[0].key_ids().await.unwrap(), keys(&[8]).ids().collect::<Vec<_>>());
+        let late = start("late", keys(&[7])).await;
+        assert!(join(&late, &nodes[0]).await.is_err(), "the retired key is rejected");
+        late.set_encryption(Encrypt::Require, Some(keys(&[8]))).await.unwrap();
+        join(&late, &nodes[0]).await.unwrap();
+        assert!(matches!(late.set_encryption(Encrypt::Permissive, None).await, Err(CallError::NoKey)));
+    });
 }
 
 #[tokio::test]

@@ -1,5 +1,5 @@
 //! What Rust programs expect of a library: standard traits, lenient input, logged problems and prompt clean-up.
-#![cfg(all(feature = "testkit", feature = "kv", feature = "ring", feature = "service", feature = "serde"))]
+#![cfg(all(feature = "kv", feature = "ring", feature = "service", feature = "serde"))]
 
 use crate::network::{SECOND, start, start_all};
 use bruit::service::Service;

@@ -1,5 +1,4 @@
 //! Runs the examples and checks their output.
-#![cfg(feature = "testkit")]
 
 use crate::programs::example;
 use std::path::Path;
@@ -20,6 +19,7 @@ fn two_nodes() {
     assert_prints("two_nodes", &lines);
 }
 
+#[cfg(feature = "state")]
 #[test]
 fn custom_protocol() {
     assert_prints(
@@ -28,6 +28,7 @@ fn custom_protocol() {
     );
 }
 
+#[cfg(feature = "ring")]
 #[test]
 fn ring() {
     assert_prints("ring", &["user-17 belongs to ", "user-18 belongs to "]);

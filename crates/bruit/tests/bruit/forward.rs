@@ -1,7 +1,7 @@
 //! Request forwarding with owners that are slow, unresponsive or at the wrong address.
 #![cfg(feature = "forward")]
 
-use crate::nodes::named;
+use crate::nodes::{named, on_reserved_port};
 use crate::wait::TIMEOUT;
 use axum::Router;
 use axum::body::{Body, to_bytes};
@@ -10,10 +10,9 @@ use bruit::Node;
 use bruit::ring::forward::{Forward, ForwardError};
 use bruit::ring::{Config, RingStatus, Route};
 use std::net::SocketAddr;
-use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 /// Node `a` with its program, and a node `b` that owns `key`.
 struct Pair {
@@ -26,9 +25,10 @@ struct Pair {
 impl Pair {
     async fn start(b_serves: SocketAddr) -> Pair {
         let a = named("a").ring(Config::default()).start().await.unwrap();
-        let b = named("b").seeds([a.local_addr().to_string()]);
+        let b = on_reserved_port("b").seeds([a.local_addr().to_string()]);
         let b = b.ring(Config { serves: Some(b_serves), ..Config::default() }).start().await.unwrap();
         for node in [&a, &b] {
+            node.wait_for_cluster(TIMEOUT).await.unwrap();
             node.ring().set_status(RingStatus::Ready).await.unwrap();
         }
         let mut watch = a.ring().watch().unwrap();
@@ -43,7 +43,9 @@ impl Pair {
     /// Sends a request through `a`, in a task of its own.
     fn ask(&self, method: &str) -> tokio::task::JoinHandle<Result<String, ForwardError>> {
         let request = Request::builder().method(method).header("ring-key", &self.key).body(Body::empty()).unwrap();
-        let (forward, upstream) = (Forward::new(&self.a).unwrap(), self.upstream.clone());
+        // After a stall, a node is slower to declare a member dead, and the default timeout could expire first.
+        let forward = Forward::new(&self.a).unwrap().timeout(2 * TIMEOUT);
+        let upstream = self.upstream.clone();
         tokio::spawn(async move {
             let body = to_bytes(forward.proxy(&upstream, request).await?.into_body(), 99).await;
             Ok(body.map_or("aborted".into(), |body| String::from_utf8_lossy(&body).into()))
@@ -80,6 +82,17 @@ async fn requests_end_when_their_silent_owner_is_declared_dead() {
     assert_eq!(timeout(TIMEOUT, download).await.unwrap().unwrap().unwrap(), "aborted");
 }
 
+/// Returns whether a connection to `port` is still being opened, and has sent its SYN more than once.
+#[cfg(target_os = "linux")]
+fn has_retransmitted_syn(port: u16) -> bool {
+    const SYN_SENT: &str = "02";
+    let port = format!(":{port:04X}");
+    std::fs::read_to_string("/proc/net/tcp").unwrap().lines().any(|line| {
+        let fields: Vec<&str> = line.split_whitespace().collect();
+        matches!(fields[..], [_, _, remote, SYN_SENT, _, _, retries, ..] if remote.ends_with(&port) && retries != "00000000")
+    })
+}
+
 #[cfg(target_os = "linux")]
 #[tokio::test]
 async fn a_lost_syn_does_not_move_a_request() {
@@ -90,7 +103,8 @@ async fn a_lost_syn_does_not_move_a_request() {
     // Linux drops SYNs while the listen queue is full.
     let _queued = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
     let post = pair.ask("POST");
-    sleep(Duration::from_millis(1_500)).await;
+    let port = listener.local_addr().unwrap().port();
+    crate::wait::until_that("the SYN is retransmitted", async || has_retransmitted_syn(port)).await;
     listener.accept().await.unwrap();
     accept_request(&listener).await.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\nb").await.unwrap();
     assert_eq!(post.await.unwrap().unwrap(), "b");

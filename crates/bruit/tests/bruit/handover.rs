@@ -1,5 +1,5 @@
 //! Handovers during concurrent changes of the ring. The example `cache` tests them with data.
-#![cfg(all(feature = "testkit", feature = "kv", feature = "ring"))]
+#![cfg(all(feature = "kv", feature = "ring"))]
 
 use crate::network::{SECOND, start, start_all};
 use bruit::ring::{RingSnapshot, RingStatus};

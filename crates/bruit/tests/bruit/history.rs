@@ -1,5 +1,4 @@
 //! History replication and persistence in the simulator.
-#![cfg(feature = "testkit")]
 
 use bruit::Operation;
 use bruit::testkit::{Cluster, World, converged};

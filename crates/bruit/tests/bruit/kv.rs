@@ -1,7 +1,8 @@
-//! The key-value store on real sockets and disks.
+//! Replication and persistence of the key-value store.
 #![cfg(feature = "kv")]
 
-use crate::nodes::{join, named};
+use crate::nodes::{join, named, on_reserved_port};
+use crate::simulation::in_simulation;
 use crate::wait::{TIMEOUT, until_that};
 use bruit::kv::{Config, Expected, Refused, WatchEvent, Write};
 use bruit::{CallError, Node};
@@ -32,7 +33,8 @@ async fn until(node: &Node, key: &str, value: Option<&str>) {
 
 #[tokio::test]
 async fn write_replicates_and_outlives_its_writer() {
-    let a = start("a", &[], None).await;
+    let a = on_reserved_port("a").kv(Config::default()).start().await.unwrap();
+    assert!(a.kv().ready(TIMEOUT).await.unwrap());
     let b = start("b", &[&a], None).await;
     let c = start("c", &[&a], None).await;
     let written = a.kv().put("bucket/photos", "n_val=3").await.unwrap();
@@ -70,68 +72,76 @@ async fn acknowledged_writes_survive_restart() {
     std::fs::remove_dir_all(&dir).unwrap();
 }
 
-#[tokio::test]
-async fn watch_reports_changes_and_resumes_from_its_cursor() {
-    let a = start("a", &[], None).await;
-    let mut watch = a.kv().watch("x/", None).await.unwrap();
-    a.kv().write(Write::new().put("x/1", "1").put("y", "").put("x/2", "2").ttl(Duration::from_secs(3))).await.unwrap();
-    let mut seen = Vec::new();
-    for _ in 0..3 {
-        seen.push(match tokio::time::timeout(TIMEOUT, watch.next()).await.unwrap().unwrap() {
-            WatchEvent::Put(entry) => format!("{} = {}", entry.key, String::from_utf8(entry.value).unwrap()),
-            WatchEvent::Gone { key, .. } => format!("{key} gone"),
-            other => panic!("{other:?}"),
-        });
-    }
-    assert_eq!(seen, ["x/1 = 1", "x/2 = 2", "x/2 gone"]);
-    let cursor = watch.cursor();
-    a.kv().put("x/3", "3").await.unwrap();
-    let mut resumed = a.kv().watch("x/", Some(cursor)).await.unwrap();
-    assert!(matches!(resumed.next().await, Some(WatchEvent::Put(entry)) if entry.key == "x/3"));
-    let mut expired = a.kv().watch("x/", Some("1-1".parse().unwrap())).await.unwrap();
-    assert_eq!(expired.next().await, Some(WatchEvent::Gap));
-    assert!(matches!(expired.next().await, Some(WatchEvent::Put(entry)) if entry.key == "x/1"));
-    assert!(matches!(expired.next().await, Some(WatchEvent::Put(entry)) if entry.key == "x/3"));
-    assert_eq!(expired.next().await, Some(WatchEvent::Caught));
+#[test]
+fn watch_reports_changes_and_resumes_from_its_cursor() {
+    in_simulation(async || {
+        let a = start("a", &[], None).await;
+        let mut watch = a.kv().watch("x/", None).await.unwrap();
+        a.kv().write(Write::new().put("x/1", "1").put("y", "").put("x/2", "2").ttl(Duration::from_secs(3))).await.unwrap();
+        let mut seen = Vec::new();
+        for _ in 0..3 {
+            seen.push(match tokio::time::timeout(TIMEOUT, watch.next()).await.unwrap().unwrap() {
+                WatchEvent::Put(entry) => format!("{} = {}", entry.key, String::from_utf8(entry.value).unwrap()),
+                WatchEvent::Gone { key, .. } => format!("{key} gone"),
+                other => panic!("{other:?}"),
+            });
+        }
+        assert_eq!(seen, ["x/1 = 1", "x/2 = 2", "x/2 gone"]);
+        let cursor = watch.cursor();
+        a.kv().put("x/3", "3").await.unwrap();
+        let mut resumed = a.kv().watch("x/", Some(cursor)).await.unwrap();
+        assert!(matches!(resumed.next().await, Some(WatchEvent::Put(entry)) if entry.key == "x/3"));
+        let mut expired = a.kv().watch("x/", Some("1-1".parse().unwrap())).await.unwrap();
+        assert_eq!(expired.next().await, Some(WatchEvent::Gap));
+        assert!(matches!(expired.next().await, Some(WatchEvent::Put(entry)) if entry.key == "x/1"));
+        assert!(matches!(expired.next().await, Some(WatchEvent::Put(entry)) if entry.key == "x/3"));
+        assert_eq!(expired.next().await, Some(WatchEvent::Caught));
+    });
 }
 
-#[tokio::test]
-async fn a_node_that_joins_after_its_start_is_ready_only_with_the_data() {
-    let a = start("a", &[], None).await;
-    a.kv().write((0..500).fold(Write::new(), |write, i| write.put(format!("k/{i}"), vec![0; 2000]))).await.unwrap();
-    for i in 0..5 {
-        let b = start(&format!("b{i}"), &[], None).await;
-        join(&b, &a).await;
-        let early = b.kv().get("k/7").await;
-        assert!(matches!(early, Ok(Some(_)) | Err(CallError::Kv(Refused::NotWhole))), "{early:?}");
-        assert!(b.kv().ready(TIMEOUT).await.unwrap());
-        assert_eq!(b.kv().status().await.unwrap().keys, 500);
-        b.leave().await.unwrap();
-    }
+#[test]
+fn a_node_that_joins_after_its_start_is_ready_only_with_the_data() {
+    in_simulation(async || {
+        let a = start("a", &[], None).await;
+        a.kv().write((0..500).fold(Write::new(), |write, i| write.put(format!("k/{i}"), vec![0; 2000]))).await.unwrap();
+        for i in 0..5 {
+            let b = start(&format!("b{i}"), &[], None).await;
+            join(&b, &a).await;
+            let early = b.kv().get("k/7").await;
+            assert!(matches!(early, Ok(Some(_)) | Err(CallError::Kv(Refused::NotWhole))), "{early:?}");
+            assert!(b.kv().ready(TIMEOUT).await.unwrap());
+            assert_eq!(b.kv().status().await.unwrap().keys, 500);
+            b.leave().await.unwrap();
+        }
+    });
 }
 
-#[tokio::test]
-async fn a_leave_hands_unreplicated_writes_over() {
-    let a = start("a", &[], None).await;
-    let b = start("b", &[&a], None).await;
-    for i in 0..20 {
-        b.kv().put(&format!("k/{i}"), vec![0; 500_000]).await.unwrap();
-    }
-    b.kv().hand_over(TIMEOUT).await.unwrap();
-    assert_eq!(a.kv().status().await.unwrap().keys, 20);
-    assert!(matches!(b.kv().put("late", "1").await, Err(CallError::Kv(Refused::NotWhole))));
+#[test]
+fn a_leave_hands_unreplicated_writes_over() {
+    in_simulation(async || {
+        let a = start("a", &[], None).await;
+        let b = start("b", &[&a], None).await;
+        for i in 0..20 {
+            b.kv().put(&format!("k/{i}"), vec![0; 500_000]).await.unwrap();
+        }
+        b.kv().hand_over(TIMEOUT).await.unwrap();
+        assert_eq!(a.kv().status().await.unwrap().keys, 20);
+        assert!(matches!(b.kv().put("late", "1").await, Err(CallError::Kv(Refused::NotWhole))));
+    });
 }
 
 /// Agents enable endpoint state and find the other features there.
 #[cfg(feature = "aggregate")]
-#[tokio::test]
-async fn nodes_with_and_without_explicit_state_interoperate() {
-    let with = |name: &str| named(name).kv(Config::default()).aggregate(bruit::AggregateConfig::default());
-    let agent = with("agent").state(bruit::StateConfig::default()).start().await.unwrap();
-    agent.kv().put("k", "v").await.unwrap();
-    let program = with("program").seeds([agent.local_addr().to_string()]).start().await.unwrap();
-    assert!(program.kv().ready(TIMEOUT).await.unwrap());
-    assert!(program.kv().get("k").await.unwrap().is_some());
-    let is_included = || agent.handle().inspect(|full| full.runs_aggregation(bruit::PeerId::named("program")));
-    until_that("aggregates include the program", async || is_included().await.unwrap()).await;
+#[test]
+fn nodes_with_and_without_explicit_state_interoperate() {
+    in_simulation(async || {
+        let with = |name: &str| named(name).kv(Config::default()).aggregate(bruit::AggregateConfig::default());
+        let agent = with("agent").state(bruit::StateConfig::default()).start().await.unwrap();
+        agent.kv().put("k", "v").await.unwrap();
+        let program = with("program").seeds([agent.local_addr().to_string()]).start().await.unwrap();
+        assert!(program.kv().ready(TIMEOUT).await.unwrap());
+        assert!(program.kv().get("k").await.unwrap().is_some());
+        let is_included = || agent.handle().inspect(|full| full.runs_aggregation(bruit::PeerId::named("program")));
+        until_that("aggregates include the program", async || is_included().await.unwrap()).await;
+    });
 }

@@ -2,6 +2,7 @@
 #![cfg(feature = "kv")]
 
 use crate::nodes::{join, named};
+use crate::simulation::in_simulation;
 use bruit::kv::{Config, Cursor, DeletePrefix, Expected, InvalidWrite, Refused, Version, Versions, Watch, WatchEvent, Write};
 use bruit::{CallError, Node};
 use std::collections::BTreeSet;
@@ -42,146 +43,172 @@ async fn until_caught(watch: &mut Watch, keys: &mut BTreeSet<String>) {
     }
 }
 
-#[tokio::test]
-async fn options_before_a_single_change_apply_to_it() {
-    let node = start("a").await;
-    let claim = Write::new().only_if(Expected::Nothing).ttl(HOUR).put("k", "v");
-    node.kv().write(claim.clone()).await.unwrap();
-    assert!(node.kv().get("k").await.unwrap().unwrap().left.is_some());
-    assert!(matches!(node.kv().write(claim).await, Err(CallError::Kv(Refused::Changed(..)))));
+#[test]
+fn options_before_a_single_change_apply_to_it() {
+    in_simulation(async || {
+        let node = start("a").await;
+        let claim = Write::new().only_if(Expected::Nothing).ttl(HOUR).put("k", "v");
+        node.kv().write(claim.clone()).await.unwrap();
+        assert!(node.kv().get("k").await.unwrap().unwrap().left.is_some());
+        assert!(matches!(node.kv().write(claim).await, Err(CallError::Kv(Refused::Changed(..)))));
+    });
 }
 
-#[tokio::test]
-async fn options_that_cannot_be_applied_refuse_the_write() {
-    let node = start("a").await;
-    let version = Expected::Version(node.kv().put("k", "old").await.unwrap().version);
-    for (write, expected) in [
-        (Write::new().only_if(version).put("k", "").put("l", ""), InvalidWrite::AmbiguousOption("only_if")),
-        (Write::new().ttl(HOUR).put("k", "").put("l", ""), InvalidWrite::AmbiguousOption("ttl")),
-        (Write::new().delete("k").ttl(HOUR), InvalidWrite::TtlOnDelete("k".into())),
-        (Write::new().ttl(HOUR).delete("k"), InvalidWrite::TtlOnDelete("k".into())),
-        (Write::new().put("k", "").only_if(Expected::Nothing).only_if(version), InvalidWrite::ConflictingConditions("k".into())),
-    ] {
-        assert!(matches!(node.kv().write(write).await, Err(CallError::InvalidWrite(found)) if found == expected), "{expected}");
-    }
-    assert_eq!(node.kv().get("k").await.unwrap().unwrap().value, b"old");
-    assert_eq!(node.kv().get("l").await.unwrap(), None);
-}
-
-#[tokio::test]
-async fn all_conditions_of_a_change_must_hold() {
-    let node = start("a").await;
-    let current = node.kv().put("k", "old").await.unwrap().version;
-    let (listed, other) = (Versions::OneOf(vec![Version::default(), current]), Versions::OneOf(vec![Version::default()]));
-    let put = |key| Write::new().put(key, "new");
-    for write in [
-        put("k").if_match(other.clone()),
-        put("k").if_none_match(listed.clone()),
-        put("k").if_match(listed.clone()).if_none_match(Versions::Any),
-        put("k").if_match(listed.clone()).only_if(Expected::Nothing),
-        put("missing").if_match(Versions::Any),
-        Write::new().delete_if_exists("missing").if_match(Versions::Any),
-    ] {
-        assert!(matches!(node.kv().write(write.clone()).await, Err(CallError::Kv(Refused::Changed(..)))), "{write:?}");
-    }
-    node.kv().write(put("k").if_match(listed).if_none_match(other)).await.unwrap();
-}
-
-#[tokio::test]
-async fn delete_if_exists_skips_missing_keys() {
-    let node = start("a").await;
-    node.kv().put("k", "v").await.unwrap();
-    let write = Write::new().delete_if_exists("k").delete_if_exists("missing");
-    assert_eq!(node.kv().write(write.clone()).await.unwrap().safe.nodes(), 1);
-    assert_eq!(node.kv().get("k").await.unwrap(), None);
-    assert_eq!(node.kv().write(write).await.unwrap().safe.nodes(), 0);
-}
-
-#[tokio::test]
-async fn delete_prefix_deletes_any_number_of_keys_and_no_others() {
-    let node = start("a").await;
-    fill(&node, "a/", 3500).await;
-    node.kv().write(Write::new().put("a", "").put("a0", "")).await.unwrap();
-    let empty = node.kv().delete_prefix("").await.unwrap_err();
-    assert!(matches!(empty.source, CallError::InvalidWrite(InvalidWrite::EmptyPrefix)));
-    let first = node.kv().delete_prefix(DeletePrefix::new("a/").limit(1200)).await.unwrap();
-    assert_eq!((first.keys, first.next.as_deref()), (1200, Some("a/01199")));
-    let unconfirmed =
-        node.kv().delete_prefix(DeletePrefix::new("a/").wait_for_acks(2, Duration::from_millis(20))).await.unwrap_err();
-    assert!(matches!(unconfirmed.source, CallError::NotSafe { wanted: 2, .. }));
-    assert_eq!(unconfirmed.deleted, 1000);
-    let rest = node.kv().delete_prefix("a/").await.unwrap();
-    assert_eq!((rest.keys, rest.next), (1300, None));
-    assert_eq!(node.kv().delete_prefix("a/").await.unwrap().keys, 0);
-    assert_eq!(node.kv().delete_prefix(DeletePrefix::all()).await.unwrap().keys, 2);
-}
-
-#[tokio::test]
-async fn a_watch_resumes_exactly_in_the_middle_of_a_page() {
-    let node = start("a").await;
-    let mut watch = node.kv().watch("a/", None).await.unwrap();
-    fill(&node, "other/", 3).await;
-    for key in fill(&node, "a/", 20).await {
-        assert!(matches!(next(&mut watch).await, WatchEvent::Put(entry) if entry.key == key), "{key}");
-        watch = node.kv().watch("a/", Some(watch.cursor())).await.unwrap();
-    }
-}
-
-#[tokio::test]
-async fn a_watch_resumed_during_a_snapshot_loses_nothing() {
-    let node = start("a").await;
-    let all = fill(&node, "a/", 1500).await;
-    // After the gap, within a page, at the end of a page, and after the last key.
-    for stop in [1, 2, 1001, 1501] {
-        let mut watch = node.kv().watch("a/", Some("1-1".parse().unwrap())).await.unwrap();
-        for _ in 0..stop {
-            assert_ne!(next(&mut watch).await, WatchEvent::Caught);
+#[test]
+fn options_that_cannot_be_applied_refuse_the_write() {
+    in_simulation(async || {
+        let node = start("a").await;
+        let version = Expected::Version(node.kv().put("k", "old").await.unwrap().version);
+        for (write, expected) in [
+            (Write::new().only_if(version).put("k", "").put("l", ""), InvalidWrite::AmbiguousOption("only_if")),
+            (Write::new().ttl(HOUR).put("k", "").put("l", ""), InvalidWrite::AmbiguousOption("ttl")),
+            (Write::new().delete("k").ttl(HOUR), InvalidWrite::TtlOnDelete("k".into())),
+            (Write::new().ttl(HOUR).delete("k"), InvalidWrite::TtlOnDelete("k".into())),
+            (
+                Write::new().put("k", "").only_if(Expected::Nothing).only_if(version),
+                InvalidWrite::ConflictingConditions("k".into()),
+            ),
+        ] {
+            assert!(
+                matches!(node.kv().write(write).await, Err(CallError::InvalidWrite(found)) if found == expected),
+                "{expected}"
+            );
         }
-        let (mut resumed, mut keys) = (node.kv().watch("a/", Some(watch.cursor())).await.unwrap(), BTreeSet::new());
-        until_caught(&mut resumed, &mut keys).await;
-        assert_eq!(keys, all, "stopped after {stop} events");
-    }
+        assert_eq!(node.kv().get("k").await.unwrap().unwrap().value, b"old");
+        assert_eq!(node.kv().get("l").await.unwrap(), None);
+    });
 }
 
-#[tokio::test]
-async fn a_watch_waits_until_the_node_is_synced() {
-    let a = start("a").await;
-    let all = fill(&a, "a/", 1500).await;
-    let silent = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
-    let builder = named("b").seeds([silent.local_addr().unwrap().to_string()]);
-    let b = builder.kv(Config { alone: HOUR, ..Config::default() }).start().await.unwrap();
-    let mut watch = b.kv().watch("a/", Some(Cursor::default())).await.unwrap();
-    assert!(timeout(Duration::from_millis(200), watch.next()).await.is_err());
-    join(&b, &a).await;
-    let mut keys = BTreeSet::new();
-    until_caught(&mut watch, &mut keys).await;
-    assert_eq!(keys, all);
-}
-
-#[tokio::test]
-async fn a_snapshot_restarts_if_the_node_synced_again_meanwhile() {
-    let (a, b) = (start("a").await, start("b").await);
-    let all = fill(&a, "a/", 1500).await;
-    let mut watch = b.kv().watch("a/", Some(Cursor::default())).await.unwrap();
-    assert_eq!(next(&mut watch).await, WatchEvent::Gap);
-    join(&b, &a).await;
-    let filled = async {
-        while b.kv().status().await.unwrap().keys < all.len() {
-            sleep(Duration::from_millis(5)).await;
+#[test]
+fn all_conditions_of_a_change_must_hold() {
+    in_simulation(async || {
+        let node = start("a").await;
+        let current = node.kv().put("k", "old").await.unwrap().version;
+        let (listed, other) = (Versions::OneOf(vec![Version::default(), current]), Versions::OneOf(vec![Version::default()]));
+        let put = |key| Write::new().put(key, "new");
+        for write in [
+            put("k").if_match(other.clone()),
+            put("k").if_none_match(listed.clone()),
+            put("k").if_match(listed.clone()).if_none_match(Versions::Any),
+            put("k").if_match(listed.clone()).only_if(Expected::Nothing),
+            put("missing").if_match(Versions::Any),
+            Write::new().delete_if_exists("missing").if_match(Versions::Any),
+        ] {
+            assert!(matches!(node.kv().write(write.clone()).await, Err(CallError::Kv(Refused::Changed(..)))), "{write:?}");
         }
-    };
-    timeout(DEADLINE, filled).await.unwrap();
-    assert_eq!(next(&mut watch).await, WatchEvent::Gap);
-    let mut keys = BTreeSet::new();
-    until_caught(&mut watch, &mut keys).await;
-    assert_eq!(keys, all);
+        node.kv().write(put("k").if_match(listed).if_none_match(other)).await.unwrap();
+    });
 }
 
-#[tokio::test]
-async fn a_waiting_watch_ends_when_the_node_stops() {
-    let node = start("a").await;
-    let mut watch = node.kv().watch("", None).await.unwrap();
-    assert!(timeout(Duration::from_millis(50), watch.next()).await.is_err());
-    node.stop().await;
-    assert_eq!(timeout(DEADLINE, watch.next()).await, Ok(None));
+#[test]
+fn delete_if_exists_skips_missing_keys() {
+    in_simulation(async || {
+        let node = start("a").await;
+        node.kv().put("k", "v").await.unwrap();
+        let write = Write::new().delete_if_exists("k").delete_if_exists("missing");
+        assert_eq!(node.kv().write(write.clone()).await.unwrap().safe.nodes(), 1);
+        assert_eq!(node.kv().get("k").await.unwrap(), None);
+        assert_eq!(node.kv().write(write).await.unwrap().safe.nodes(), 0);
+    });
+}
+
+#[test]
+fn delete_prefix_deletes_any_number_of_keys_and_no_others() {
+    in_simulation(async || {
+        let node = start("a").await;
+        fill(&node, "a/", 3500).await;
+        node.kv().write(Write::new().put("a", "").put("a0", "")).await.unwrap();
+        let empty = node.kv().delete_prefix("").await.unwrap_err();
+        assert!(matches!(empty.source, CallError::InvalidWrite(InvalidWrite::EmptyPrefix)));
+        let first = node.kv().delete_prefix(DeletePrefix::new("a/").limit(1200)).await.unwrap();
+        assert_eq!((first.keys, first.next.as_deref()), (1200, Some("a/01199")));
+        let unconfirmed =
+            node.kv().delete_prefix(DeletePrefix::new("a/").wait_for_acks(2, Duration::from_millis(20))).await.unwrap_err();
+        assert!(matches!(unconfirmed.source, CallError::NotSafe { wanted: 2, .. }));
+        assert_eq!(unconfirmed.deleted, 1000);
+        let rest = node.kv().delete_prefix("a/").await.unwrap();
+        assert_eq!((rest.keys, rest.next), (1300, None));
+        assert_eq!(node.kv().delete_prefix("a/").await.unwrap().keys, 0);
+        assert_eq!(node.kv().delete_prefix(DeletePrefix::all()).await.unwrap().keys, 2);
+    });
+}
+
+#[test]
+fn a_watch_resumes_exactly_in_the_middle_of_a_page() {
+    in_simulation(async || {
+        let node = start("a").await;
+        let mut watch = node.kv().watch("a/", None).await.unwrap();
+        fill(&node, "other/", 3).await;
+        for key in fill(&node, "a/", 20).await {
+            assert!(matches!(next(&mut watch).await, WatchEvent::Put(entry) if entry.key == key), "{key}");
+            watch = node.kv().watch("a/", Some(watch.cursor())).await.unwrap();
+        }
+    });
+}
+
+#[test]
+fn a_watch_resumed_during_a_snapshot_loses_nothing() {
+    in_simulation(async || {
+        let node = start("a").await;
+        let all = fill(&node, "a/", 1500).await;
+        // After the gap, within a page, at the end of a page, and after the last key.
+        for stop in [1, 2, 1001, 1501] {
+            let mut watch = node.kv().watch("a/", Some("1-1".parse().unwrap())).await.unwrap();
+            for _ in 0..stop {
+                assert_ne!(next(&mut watch).await, WatchEvent::Caught);
+            }
+            let (mut resumed, mut keys) = (node.kv().watch("a/", Some(watch.cursor())).await.unwrap(), BTreeSet::new());
+            until_caught(&mut resumed, &mut keys).await;
+            assert_eq!(keys, all, "stopped after {stop} events");
+        }
+    });
+}
+
+#[test]
+fn a_watch_waits_until_the_node_is_synced() {
+    in_simulation(async || {
+        let a = start("a").await;
+        let all = fill(&a, "a/", 1500).await;
+        let closed_port = format!("{}:1", a.local_addr().ip());
+        let builder = named("b").seeds([closed_port]);
+        let b = builder.kv(Config { alone: HOUR, ..Config::default() }).start().await.unwrap();
+        let mut watch = b.kv().watch("a/", Some(Cursor::default())).await.unwrap();
+        assert!(timeout(DEADLINE, watch.next()).await.is_err());
+        join(&b, &a).await;
+        let mut keys = BTreeSet::new();
+        until_caught(&mut watch, &mut keys).await;
+        assert_eq!(keys, all);
+    });
+}
+
+#[test]
+fn a_snapshot_restarts_if_the_node_synced_again_meanwhile() {
+    in_simulation(async || {
+        let (a, b) = (start("a").await, start("b").await);
+        let all = fill(&a, "a/", 1500).await;
+        let mut watch = b.kv().watch("a/", Some(Cursor::default())).await.unwrap();
+        assert_eq!(next(&mut watch).await, WatchEvent::Gap);
+        join(&b, &a).await;
+        let filled = async {
+            while b.kv().status().await.unwrap().keys < all.len() {
+                sleep(Duration::from_millis(5)).await;
+            }
+        };
+        timeout(DEADLINE, filled).await.unwrap();
+        assert_eq!(next(&mut watch).await, WatchEvent::Gap);
+        let mut keys = BTreeSet::new();
+        until_caught(&mut watch, &mut keys).await;
+        assert_eq!(keys, all);
+    });
+}
+
+#[test]
+fn a_waiting_watch_ends_when_the_node_stops() {
+    in_simulation(async || {
+        let node = start("a").await;
+        let mut watch = node.kv().watch("", None).await.unwrap();
+        assert!(timeout(DEADLINE, watch.next()).await.is_err());
+        node.stop().await;
+        assert_eq!(timeout(DEADLINE, watch.next()).await, Ok(None));
+    });
 }

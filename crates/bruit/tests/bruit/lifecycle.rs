@@ -1,5 +1,5 @@
 //! Finding the cluster and leaving it. The lifecycle campaign of the lab combines these situations.
-#![cfg(all(feature = "testkit", feature = "kv", feature = "service"))]
+#![cfg(all(feature = "kv", feature = "service"))]
 
 mod events;
 mod finding;

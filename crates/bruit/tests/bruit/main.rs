@@ -26,6 +26,7 @@ mod programs;
 mod query;
 mod ring;
 mod service;
+mod simulation;
 mod slots;
 mod small_packets;
 mod state;

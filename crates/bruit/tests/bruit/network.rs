@@ -1,5 +1,5 @@
 //! Real nodes on the test kit's simulated network.
-#![cfg(all(feature = "testkit", feature = "kv", feature = "ring"))]
+#![cfg(all(feature = "kv", feature = "ring"))]
 
 use bruit::query::Answer;
 use bruit::testkit::{Cluster, Network, for_each_seed, simulate};

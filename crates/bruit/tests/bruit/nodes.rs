@@ -1,10 +1,17 @@
-//! Helpers for starting real nodes.
+//! Helpers for starting nodes, on real sockets or in a simulation.
 
+use crate::ports;
 use bruit::{Builder, Node};
 
 /// Returns the builder of a node on a free loopback port.
 pub(crate) fn named(name: &str) -> Builder {
     Node::bind("127.0.0.1:0").name(name)
+}
+
+/// Returns the builder of a real node that stops before its peers do. They keep contacting its port, which the kernel must not
+/// give to another test's node.
+pub(crate) fn on_reserved_port(name: &str) -> Builder {
+    Node::bind(ports::address()).name(name)
 }
 
 pub(crate) async fn start(name: &str) -> Node {

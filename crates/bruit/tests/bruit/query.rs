@@ -1,5 +1,6 @@
-//! Queries between nodes on real sockets, and in the test kit.
+//! Queries between nodes.
 
+use crate::simulation::in_simulation;
 use bruit::query::{Answer, Handler, InvalidQuery, MAX_PAYLOAD, MAX_TIMEOUT, Outcome, Query, QueryError, Replies};
 use bruit::{Membership, Node};
 use std::collections::BTreeMap;
@@ -44,25 +45,27 @@ fn query(name: &str) -> Query {
     Query::new(name).timeout(LONG)
 }
 
-#[tokio::test]
-async fn each_selected_member_has_an_outcome() {
-    let nodes = cluster(4).await;
-    serve(nodes[0].handle_queries(["echo"]).unwrap(), |payload| Answer::ok(payload));
-    serve(nodes[1].handle_queries(["echo"]).unwrap(), |payload| Answer::ok(payload));
-    serve(nodes[2].handle_queries(["echo"]).unwrap(), |_| Answer::failed(3, "no"));
-    let mut inbox = nodes[3].inbox();
-    let all = outcomes(nodes[0].query(query("echo").payload("hi")).await.unwrap()).await;
-    let ok = Outcome::Ok(Answer::ok("hi"));
-    assert_eq!(all, [ok.clone(), ok, Outcome::Failed(Answer::failed(3, "no")), Outcome::NoHandler]);
-    assert_eq!(inbox.try_next(), None);
-    let counters = nodes[0].query_counters().await.unwrap();
-    assert_eq!((counters.asked, counters.received, counters.outcomes().next()), (1, 1, Some(("ok", 2))));
+#[test]
+fn each_selected_member_has_an_outcome() {
+    in_simulation(async || {
+        let nodes = cluster(4).await;
+        serve(nodes[0].handle_queries(["echo"]).unwrap(), |payload| Answer::ok(payload));
+        serve(nodes[1].handle_queries(["echo"]).unwrap(), |payload| Answer::ok(payload));
+        serve(nodes[2].handle_queries(["echo"]).unwrap(), |_| Answer::failed(3, "no"));
+        let mut inbox = nodes[3].inbox();
+        let all = outcomes(nodes[0].query(query("echo").payload("hi")).await.unwrap()).await;
+        let ok = Outcome::Ok(Answer::ok("hi"));
+        assert_eq!(all, [ok.clone(), ok, Outcome::Failed(Answer::failed(3, "no")), Outcome::NoHandler]);
+        assert_eq!(inbox.try_next(), None);
+        let counters = nodes[0].query_counters().await.unwrap();
+        assert_eq!((counters.asked, counters.received, counters.outcomes().next()), (1, 1, Some(("ok", 2))));
 
-    assert_eq!(nodes[0].query(query("x").tag("role=w*")).await.unwrap().addressed(), ["n1", "n3"]);
-    assert_eq!(
-        nodes[0].query(query("x").node("?3").node("n0").node("n1").tag("role=web")).await.unwrap().addressed(),
-        ["n1", "n3"]
-    );
+        assert_eq!(nodes[0].query(query("x").tag("role=w*")).await.unwrap().addressed(), ["n1", "n3"]);
+        assert_eq!(
+            nodes[0].query(query("x").node("?3").node("n0").node("n1").tag("role=web")).await.unwrap().addressed(),
+            ["n1", "n3"]
+        );
+    });
 }
 
 #[tokio::test]
@@ -77,68 +80,78 @@ async fn request_carries_the_largest_payload_and_fails_on_longer_output() {
     assert_eq!(nodes[0].request("n*", "twice", "", LONG).await, Err(InvalidQuery::NoMatch { down: vec![] }.into()));
 }
 
-#[tokio::test]
-async fn named_handler_precedes_a_catch_all_and_older_precedes_newer() {
-    let node = cluster(1).await.remove(0);
-    serve(node.handle_queries([""; 0]).unwrap(), |_| Answer::ok("any"));
-    let mut older = node.handle_queries(["a", "b"]).unwrap();
-    serve(node.handle_queries(["b"]).unwrap(), |_| Answer::ok("newer"));
-    let replies = node.query(query("b").payload("p")).await.unwrap();
-    let incoming = older.next().await.unwrap();
-    assert_eq!((incoming.id(), incoming.name(), incoming.from(), incoming.payload()), (replies.id(), "b", "n0", &b"p"[..]));
-    assert!(incoming.remaining() <= LONG);
-    drop((incoming, older));
-    assert!(matches!(&outcomes(replies).await[..], [Outcome::Failed(Answer { error: Some(_), .. })]));
-    assert_eq!(node.request("n0", "b", "", LONG).await, Ok(Answer::ok("newer")));
-    assert_eq!(node.request("n0", "a", "", LONG).await, Ok(Answer::ok("any")));
+#[test]
+fn named_handler_precedes_a_catch_all_and_older_precedes_newer() {
+    in_simulation(async || {
+        let node = cluster(1).await.remove(0);
+        serve(node.handle_queries([""; 0]).unwrap(), |_| Answer::ok("any"));
+        let mut older = node.handle_queries(["a", "b"]).unwrap();
+        serve(node.handle_queries(["b"]).unwrap(), |_| Answer::ok("newer"));
+        let replies = node.query(query("b").payload("p")).await.unwrap();
+        let incoming = older.next().await.unwrap();
+        assert_eq!((incoming.id(), incoming.name(), incoming.from(), incoming.payload()), (replies.id(), "b", "n0", &b"p"[..]));
+        assert!(incoming.remaining() <= LONG);
+        drop((incoming, older));
+        assert!(matches!(&outcomes(replies).await[..], [Outcome::Failed(Answer { error: Some(_), .. })]));
+        assert_eq!(node.request("n0", "b", "", LONG).await, Ok(Answer::ok("newer")));
+        assert_eq!(node.request("n0", "a", "", LONG).await, Ok(Answer::ok("any")));
+    });
 }
 
-#[tokio::test]
-async fn failure_stops_a_rolling_query() {
-    let nodes = cluster(3).await;
-    for (node, code) in nodes.iter().zip([0, 1, 0]) {
-        serve(
-            node.handle_queries(["deploy"]).unwrap(),
-            move |_| if code == 0 { Answer::ok("") } else { Answer::failed(code, "") },
-        );
-    }
-    let all = outcomes(nodes[0].query(query("deploy").parallel(1).stop_on_failure()).await.unwrap()).await;
-    assert_eq!(all.iter().map(Outcome::name).collect::<Vec<_>>(), ["ok", "failed", "skipped"]);
-    assert_eq!(nodes[2].query_counters().await.unwrap().received, 0);
+#[test]
+fn failure_stops_a_rolling_query() {
+    in_simulation(async || {
+        let nodes = cluster(3).await;
+        for (node, code) in nodes.iter().zip([0, 1, 0]) {
+            serve(
+                node.handle_queries(["deploy"]).unwrap(),
+                move |_| if code == 0 { Answer::ok("") } else { Answer::failed(code, "") },
+            );
+        }
+        let all = outcomes(nodes[0].query(query("deploy").parallel(1).stop_on_failure()).await.unwrap()).await;
+        assert_eq!(all.iter().map(Outcome::name).collect::<Vec<_>>(), ["ok", "failed", "skipped"]);
+        assert_eq!(nodes[2].query_counters().await.unwrap().received, 0);
+    });
 }
 
-#[tokio::test]
-async fn dropping_the_replies_skips_the_waiting_members() {
-    let nodes = cluster(3).await;
-    let mut handler = nodes[0].handle_queries(["deploy"]).unwrap();
-    let replies = nodes[0].query(query("deploy").parallel(1)).await.unwrap();
-    let _running = handler.next().await.unwrap();
-    drop(replies);
-    assert_eq!(nodes[0].query_counters().await.unwrap().outcomes().last(), Some(("skipped", 2)));
+#[test]
+fn dropping_the_replies_skips_the_waiting_members() {
+    in_simulation(async || {
+        let nodes = cluster(3).await;
+        let mut handler = nodes[0].handle_queries(["deploy"]).unwrap();
+        let replies = nodes[0].query(query("deploy").parallel(1)).await.unwrap();
+        let _running = handler.next().await.unwrap();
+        drop(replies);
+        assert_eq!(nodes[0].query_counters().await.unwrap().outcomes().last(), Some(("skipped", 2)));
+    });
 }
 
-#[tokio::test]
-async fn query_that_expired_in_the_queue_is_not_returned() {
-    let node = cluster(1).await.remove(0);
-    let mut handler = node.handle_queries([""; 0]).unwrap();
-    let late = node.request("n0", "late", "", Duration::from_millis(50)).await;
-    assert_eq!(late, Err(QueryError::Unsuccessful(Outcome::Silent)));
-    let _replies = node.query(query("in time")).await.unwrap();
-    assert_eq!(handler.next().await.unwrap().name(), "in time");
+#[test]
+fn query_that_expired_in_the_queue_is_not_returned() {
+    in_simulation(async || {
+        let node = cluster(1).await.remove(0);
+        let mut handler = node.handle_queries([""; 0]).unwrap();
+        let late = node.request("n0", "late", "", Duration::from_millis(50)).await;
+        assert_eq!(late, Err(QueryError::Unsuccessful(Outcome::Silent)));
+        let _replies = node.query(query("in time")).await.unwrap();
+        assert_eq!(handler.next().await.unwrap().name(), "in time");
+    });
 }
 
-#[tokio::test]
-async fn full_handler_is_busy_and_fails_its_queries_when_dropped() {
-    let node = cluster(1).await.remove(0);
-    let (handler, mut queued) = (node.handle_queries(["x"]).unwrap(), Vec::new());
-    for _ in 0..256 {
-        queued.push(node.query(query("x")).await.unwrap());
-    }
-    assert_eq!(node.request("n0", "x", "", LONG).await, Err(QueryError::Unsuccessful(Outcome::Busy)));
-    drop(handler);
-    for replies in queued {
-        assert_eq!(outcomes(replies).await[0].name(), "failed");
-    }
+#[test]
+fn full_handler_is_busy_and_fails_its_queries_when_dropped() {
+    in_simulation(async || {
+        let node = cluster(1).await.remove(0);
+        let (handler, mut queued) = (node.handle_queries(["x"]).unwrap(), Vec::new());
+        for _ in 0..256 {
+            queued.push(node.query(query("x")).await.unwrap());
+        }
+        assert_eq!(node.request("n0", "x", "", LONG).await, Err(QueryError::Unsuccessful(Outcome::Busy)));
+        drop(handler);
+        for replies in queued {
+            assert_eq!(outcomes(replies).await[0].name(), "failed");
+        }
+    });
 }
 
 #[tokio::test]
@@ -161,17 +174,18 @@ async fn invalid_queries_are_refused() {
     assert_eq!(partial.handle_queries(["x"]).unwrap_err(), InvalidQuery::PartialMembership.into());
 }
 
-#[tokio::test]
-async fn stopping_the_node_ends_handlers_and_replies() {
-    let node = cluster(1).await.remove(0);
-    let mut handler = node.handle_queries(["x"]).unwrap();
-    let mut replies = node.query(query("x")).await.unwrap();
-    let _running = handler.next().await.unwrap();
-    drop(node);
-    assert!(handler.next().await.is_none() && replies.next().await.is_none());
+#[test]
+fn stopping_the_node_ends_handlers_and_replies() {
+    in_simulation(async || {
+        let node = cluster(1).await.remove(0);
+        let mut handler = node.handle_queries(["x"]).unwrap();
+        let mut replies = node.query(query("x")).await.unwrap();
+        let _running = handler.next().await.unwrap();
+        drop(node);
+        assert!(handler.next().await.is_none() && replies.next().await.is_none());
+    });
 }
 
-#[cfg(feature = "testkit")]
 #[test]
 fn simulated_nodes_ask_and_answer() {
     use bruit::testkit::{Cluster, converged};

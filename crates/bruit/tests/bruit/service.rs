@@ -1,16 +1,12 @@
 //! Service discovery on real sockets. The submodules test its guarantees in the simulator.
 #![cfg(feature = "service")]
 
-#[cfg(feature = "testkit")]
 mod availability;
-#[cfg(feature = "testkit")]
 mod catalog;
-#[cfg(feature = "testkit")]
 mod instances;
-#[cfg(feature = "testkit")]
 mod simulated;
 
-use crate::nodes::named;
+use crate::nodes::{named, on_reserved_port};
 use crate::wait::TIMEOUT;
 use bruit::service::{InvalidService, MAX_SERVICES_PER_NODE, Resolved, Service, ServiceError, ServiceWatch, Status};
 use bruit::{Membership, Node, StartError, StateConfig};
@@ -33,7 +29,7 @@ async fn wait_for(watch: &mut ServiceWatch, nodes: &[&str]) {
 
 #[tokio::test]
 async fn watch_follows_registrations_status_changes_and_leaves() {
-    let one = named("one").service(web().with_tag("v", "2").unwrap()).start().await.unwrap();
+    let one = on_reserved_port("one").service(web().with_tag("v", "2").unwrap()).start().await.unwrap();
     let seed = one.local_addr().to_string();
     let two = named("two").state(StateConfig::default()).seeds([seed]).start().await.unwrap();
     let (mut services, mut watch) = (two.services(), two.services().watch("WEB"));

@@ -1,6 +1,7 @@
 //! A call that takes a slot of a bounded table frees it when it completes, and when it is cancelled at any point.
 
 use crate::nodes::{join, named};
+use crate::simulation::in_simulation;
 use crate::wait::{TIMEOUT, until};
 use bruit::{Coverage, Filter, Node, PeerId, Profile};
 use std::task::{Context, Waker};
@@ -56,63 +57,74 @@ async fn a_cancelled_aggregate_watch_ends_its_query() {
 }
 
 #[cfg(feature = "aggregate")]
-#[tokio::test]
-async fn a_cancelled_aggregate_query_frees_its_slot() {
-    let (a, b) = pair().await;
-    let _paused = b.faults().pause().await.unwrap();
-    for polls in (1..=3).cycle().take(100) {
-        cancel_after(&a, polls, a.aggregate().query(bruit::Query::names(), FOREVER)).await;
-        assert_eq!(
-            a.handle().inspect(|full| full.aggregate().unwrap().tracked_entries()).await.unwrap(),
-            0,
-            "after {polls} polls"
-        );
-    }
+#[test]
+fn a_cancelled_aggregate_query_frees_its_slot() {
+    in_simulation(async || {
+        let (a, b) = pair().await;
+        let _paused = b.faults().pause().await.unwrap();
+        for polls in (1..=3).cycle().take(100) {
+            cancel_after(&a, polls, a.aggregate().query(bruit::Query::names(), FOREVER)).await;
+            assert_eq!(
+                a.handle().inspect(|full| full.aggregate().unwrap().tracked_entries()).await.unwrap(),
+                0,
+                "after {polls} polls"
+            );
+        }
+    });
 }
 
 #[cfg(feature = "aggregate")]
-#[tokio::test]
-async fn panic_in_a_gauge_closure_loses_only_one_value() {
-    let node = start("a").await;
-    let mut values = [None, Some(2.0)].into_iter();
-    node.aggregate().set_with("load", move || values.next().flatten().expect("a deliberate panic")).await.unwrap();
-    let query = async || node.aggregate().query(bruit::Query::of("load").unwrap(), TIMEOUT).await;
-    assert!(matches!(query().await, Err(bruit::CallError::NoNumber { .. })));
-    assert_eq!(query().await.unwrap().sum, 2.0);
+#[test]
+fn panic_in_a_gauge_closure_loses_only_one_value() {
+    in_simulation(async || {
+        let node = start("a").await;
+        let mut values = [None, Some(2.0)].into_iter();
+        node.aggregate().set_with("load", move || values.next().flatten().expect("a deliberate panic")).await.unwrap();
+        let query = async || node.aggregate().query(bruit::Query::of("load").unwrap(), TIMEOUT).await;
+        assert!(matches!(query().await, Err(bruit::CallError::NoNumber { .. })));
+        assert_eq!(query().await.unwrap().sum, 2.0);
+    });
 }
 
 #[cfg(feature = "kv")]
-#[tokio::test]
-async fn a_cancelled_write_stops_waiting_for_acknowledgements() {
-    let node = Node::bind("127.0.0.1:0").kv(bruit::kv::Config::default()).start().await.unwrap();
-    assert!(node.kv().ready(TIMEOUT).await.unwrap());
-    for polls in (1..=2).cycle().take(2100) {
-        cancel_after(&node, polls, node.kv().write(bruit::kv::Write::new().put("key", "value").wait_for_acks(2, FOREVER))).await;
-    }
-    node.kv().put("key", "last").await.unwrap();
+#[test]
+fn a_cancelled_write_stops_waiting_for_acknowledgements() {
+    in_simulation(async || {
+        let node = Node::bind("127.0.0.1:0").kv(bruit::kv::Config::default()).start().await.unwrap();
+        assert!(node.kv().ready(TIMEOUT).await.unwrap());
+        for polls in (1..=2).cycle().take(2100) {
+            cancel_after(&node, polls, node.kv().write(bruit::kv::Write::new().put("key", "value").wait_for_acks(2, FOREVER)))
+                .await;
+        }
+        node.kv().put("key", "last").await.unwrap();
+    });
 }
 
-#[tokio::test]
-async fn a_cancelled_event_wait_stops_collecting_reports() {
-    let (a, _b) = pair().await;
-    for polls in 2..=5 {
-        cancel_after(&a, polls, a.event_wait(Filter::all(), "deploy", "", Coverage::Count(3), FOREVER)).await;
-    }
-    until(async || a.recent_events().await.unwrap().events.len() == 4).await;
-    for id in a.recent_events().await.unwrap().events.iter().map(|event| event.event.stamp.id) {
-        assert!(a.handle().inspect(move |full| full.events().covered(id).is_none()).await.unwrap());
-    }
+#[test]
+fn a_cancelled_event_wait_stops_collecting_reports() {
+    in_simulation(async || {
+        let (a, _b) = pair().await;
+        for polls in 2..=5 {
+            cancel_after(&a, polls, a.event_wait(Filter::all(), "deploy", "", Coverage::Count(3), FOREVER)).await;
+        }
+        until(async || a.recent_events().await.unwrap().events.len() == 4).await;
+        for id in a.recent_events().await.unwrap().events.iter().map(|event| event.event.stamp.id) {
+            assert!(a.handle().inspect(move |full| full.events().covered(id).is_none()).await.unwrap());
+        }
+    });
 }
 
-#[tokio::test]
-async fn messages_to_a_paused_member_do_not_delay_others() {
-    let ((a, b), c) = (pair().await, start("c").await);
-    join(&a, &c).await;
-    let (_paused, _inbox) = (b.faults().pause().await.unwrap(), c.inbox());
-    let mut stuck: Vec<_> = (0..200).map(|_| Box::pin(a.send_to(PeerId::named("b"), ""))).collect();
-    for call in &mut stuck {
-        assert!(call.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
-    }
-    // These calls are not polled again, so they never give up their slots or their places in the queue.
-    timeout(TIMEOUT, a.send_to(PeerId::named("c"), "")).await.unwrap().unwrap();
+#[test]
+fn messages_to_a_paused_member_do_not_delay_others() {
+    in_simulation(async || {
+        let ((a, b), c) = (pair().await, start("c").await);
+        join(&a, &c).await;
+        let (_paused, _inbox) = (b.faults().pause().await.unwrap(), c.inbox());
+        let mut stuck: Vec<_> = (0..200).map(|_| Box::pin(a.send_to(PeerId::named("b"), ""))).collect();
+        for call in &mut stuck {
+            assert!(call.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+        }
+        // These calls are not polled again, so they never give up their slots or their places in the queue.
+        timeout(TIMEOUT, a.send_to(PeerId::named("c"), "")).await.unwrap().unwrap();
+    });
 }

@@ -2,6 +2,7 @@
 #![cfg(all(feature = "state", feature = "kv"))]
 
 use crate::nodes::named;
+use crate::simulation::in_simulation;
 use crate::wait::{TIMEOUT, until};
 use bruit::{Event, Node, Profile, StateConfig, kv};
 
@@ -14,24 +15,30 @@ async fn two() -> [Node; 2] {
     [a, b]
 }
 
-#[tokio::test]
-async fn an_event_larger_than_a_packet_arrives() {
-    let [a, b] = two().await;
-    let mut events = b.events();
-    a.event("large", [7; 500]).await.unwrap();
-    until(async || matches!(events.try_next(), Some(Event::Delivered(_)))).await;
+#[test]
+fn an_event_larger_than_a_packet_arrives() {
+    in_simulation(async || {
+        let [a, b] = two().await;
+        let mut events = b.events();
+        a.event("large", [7; 500]).await.unwrap();
+        until(async || matches!(events.try_next(), Some(Event::Delivered(_)))).await;
+    });
 }
 
-#[tokio::test]
-async fn state_larger_than_a_packet_arrives() {
-    let [a, b] = two().await;
-    a.state().set("large", &"x".repeat(500)).await.unwrap();
-    until(async || b.state().get("a", "large").await.unwrap().is_some()).await;
+#[test]
+fn state_larger_than_a_packet_arrives() {
+    in_simulation(async || {
+        let [a, b] = two().await;
+        a.state().set("large", &"x".repeat(500)).await.unwrap();
+        until(async || b.state().get("a", "large").await.unwrap().is_some()).await;
+    });
 }
 
-#[tokio::test]
-async fn a_value_larger_than_a_packet_arrives() {
-    let [a, b] = two().await;
-    a.kv().put("large", "x".repeat(1_000)).await.unwrap();
-    until(async || b.kv().get("large").await.unwrap().is_some()).await;
+#[test]
+fn a_value_larger_than_a_packet_arrives() {
+    in_simulation(async || {
+        let [a, b] = two().await;
+        a.kv().put("large", "x".repeat(1_000)).await.unwrap();
+        until(async || b.kv().get("large").await.unwrap().is_some()).await;
+    });
 }

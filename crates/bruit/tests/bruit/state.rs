@@ -1,7 +1,8 @@
-//! Endpoint state on real sockets: propagation, removal and convergence after a partition.
+//! Endpoint state: propagation, removal and convergence after a partition.
 #![cfg(feature = "state")]
 
 use crate::nodes::{count_live, join, named};
+use crate::simulation::in_simulation;
 use crate::wait::{TIMEOUT, next_event, until};
 use bruit::stacks::beside::{Beside, Event as StackEvent};
 use bruit::stacks::{Event as CoreEvent, history};
@@ -53,56 +54,60 @@ async fn value_reaches_all_nodes() {
     let received = next_event(&mut events, select).await;
     assert_eq!(received, (nodes[1].handle().record().id(), "load".into(), "0.7".into()));
     assert_eq!(nodes[0].state().endpoint("b").await.unwrap().expect("the node is known").values().len(), 1);
-    assert_eq!(nodes[0].state().nodes().await.unwrap().len(), 3);
+    until(async || nodes[0].state().nodes().await.unwrap().len() == 3).await;
     let refused = nodes[0].state().set("load", &"x".repeat(5000)).await;
     assert!(matches!(refused, Err(CallError::State(_))), "{refused:?}");
 }
 
-#[tokio::test]
-async fn removal_reaches_all_nodes() {
-    let nodes = three().await;
-    nodes[1].state().set("load", "0.7").await.unwrap();
-    nodes[1].state().set_in("bucket", "w", "2").await.unwrap();
-    for node in &nodes {
-        until(async || own(node, "b", "load").await.is_some() && shared(node, "w").await.is_some()).await;
-    }
-    let mut events = nodes[2].events();
-    let elsewhere = nodes[0].state().remove_in("bucket", "w").await;
-    assert!(matches!(elsewhere, Err(CallError::NotRemoved(NotRemoved::Elsewhere { .. }))), "{elsewhere:?}");
-    nodes[1].state().remove("load").await.unwrap();
-    nodes[1].state().remove_in("bucket", "w").await.unwrap();
-    for node in &nodes {
-        until(async || own(node, "b", "load").await.is_none() && shared(node, "w").await.is_none()).await;
-    }
-    for expected in ["load", "bucket/w"] {
-        let removed = |e: &Event| if let Event::StateRemoved { key, .. } = e { Some(key.to_string()) } else { None };
-        assert_eq!(next_event(&mut events, removed).await, expected);
-    }
+#[test]
+fn removal_reaches_all_nodes() {
+    in_simulation(async || {
+        let nodes = three().await;
+        nodes[1].state().set("load", "0.7").await.unwrap();
+        nodes[1].state().set_in("bucket", "w", "2").await.unwrap();
+        for node in &nodes {
+            until(async || own(node, "b", "load").await.is_some() && shared(node, "w").await.is_some()).await;
+        }
+        let mut events = nodes[2].events();
+        let elsewhere = nodes[0].state().remove_in("bucket", "w").await;
+        assert!(matches!(elsewhere, Err(CallError::NotRemoved(NotRemoved::Elsewhere { .. }))), "{elsewhere:?}");
+        nodes[1].state().remove("load").await.unwrap();
+        nodes[1].state().remove_in("bucket", "w").await.unwrap();
+        for node in &nodes {
+            until(async || own(node, "b", "load").await.is_none() && shared(node, "w").await.is_none()).await;
+        }
+        for expected in ["load", "bucket/w"] {
+            let removed = |e: &Event| if let Event::StateRemoved { key, .. } = e { Some(key.to_string()) } else { None };
+            assert_eq!(next_event(&mut events, removed).await, expected);
+        }
+    });
 }
 
-#[tokio::test]
-async fn conflicting_writes_converge_after_a_partition() {
-    let nodes = three().await;
-    nodes[0].state().set_in("bucket", "n_val", "1").await.unwrap();
-    for node in &nodes {
-        until(async || shared(node, "n_val").await.as_deref() == Some("1")).await;
-    }
-    let (ab, c) = ([nodes[0].local_addr(), nodes[1].local_addr()], [nodes[2].local_addr()]);
-    partition(&nodes, [Partition::These(c.to_vec()), Partition::These(c.to_vec()), Partition::These(ab.to_vec())]).await;
-    nodes[0].state().set_in("bucket", "n_val", "2").await.unwrap();
-    nodes[2].state().set_in("bucket", "n_val", "3").await.unwrap();
-    until(async || shared(&nodes[1], "n_val").await.as_deref() == Some("2")).await;
-    assert_eq!(shared(&nodes[2], "n_val").await.as_deref(), Some("3"), "the other side keeps its own write");
-    partition(&nodes, [Partition::Nobody, Partition::Nobody, Partition::Nobody]).await;
-    until(async || {
-        let seen = [shared(&nodes[0], "n_val").await, shared(&nodes[1], "n_val").await, shared(&nodes[2], "n_val").await];
-        seen[0] != Some("1".into()) && seen.iter().all(|value| *value == seen[0])
-    })
-    .await;
-    let writers = async |node: &Node| node.state().get_in("bucket", "n_val").await.unwrap().expect("a value");
-    let (a, b, c) = (writers(&nodes[0]).await, writers(&nodes[1]).await, writers(&nodes[2]).await);
-    assert!(a == b && b == c, "{a:?} {b:?} {c:?}");
-    assert_eq!(a.writer, nodes[2].handle().record().id(), "the last write wins");
+#[test]
+fn conflicting_writes_converge_after_a_partition() {
+    in_simulation(async || {
+        let nodes = three().await;
+        nodes[0].state().set_in("bucket", "n_val", "1").await.unwrap();
+        for node in &nodes {
+            until(async || shared(node, "n_val").await.as_deref() == Some("1")).await;
+        }
+        let (ab, c) = ([nodes[0].local_addr(), nodes[1].local_addr()], [nodes[2].local_addr()]);
+        partition(&nodes, [Partition::These(c.to_vec()), Partition::These(c.to_vec()), Partition::These(ab.to_vec())]).await;
+        nodes[0].state().set_in("bucket", "n_val", "2").await.unwrap();
+        nodes[2].state().set_in("bucket", "n_val", "3").await.unwrap();
+        until(async || shared(&nodes[1], "n_val").await.as_deref() == Some("2")).await;
+        assert_eq!(shared(&nodes[2], "n_val").await.as_deref(), Some("3"), "the other side keeps its own write");
+        partition(&nodes, [Partition::Nobody, Partition::Nobody, Partition::Nobody]).await;
+        until(async || {
+            let seen = [shared(&nodes[0], "n_val").await, shared(&nodes[1], "n_val").await, shared(&nodes[2], "n_val").await];
+            seen[0] != Some("1".into()) && seen.iter().all(|value| *value == seen[0])
+        })
+        .await;
+        let writers = async |node: &Node| node.state().get_in("bucket", "n_val").await.unwrap().expect("a value");
+        let (a, b, c) = (writers(&nodes[0]).await, writers(&nodes[1]).await, writers(&nodes[2]).await);
+        assert!(a == b && b == c, "{a:?} {b:?} {c:?}");
+        assert_eq!(a.writer, nodes[2].handle().record().id(), "the last write wins");
+    });
 }
 
 /// Node `b` advertises a proxy socket, which intercepts the packet that carries a value from `a`. The test sends `b` one
@@ -120,16 +125,23 @@ async fn a_flipped_bit_is_counted_and_changes_nothing() {
     let b = node("b").advertise(at).start().await.expect("the node starts");
     let to = b.local_addr();
     let mut packet = vec![0; 2048];
-    let joined = async { join(&b, &a).await };
+    let joined = async {
+        join(&b, &a).await;
+        until(async || b.state().endpoint("a").await.unwrap().is_some()).await;
+    };
     let relay = async {
         loop {
-            let (n, _) = proxy.recv_from(&mut packet).await.expect("a packet");
-            proxy.send_to(&packet[..n], to).await.expect("relayed");
+            let (n, from) = proxy.recv_from(&mut packet).await.expect("a packet");
+            if from == a.local_addr() {
+                proxy.send_to(&packet[..n], to).await.expect("relayed");
+            }
         }
     };
     tokio::select! { () = joined => {}, () = relay => {} }
     // Replies go to the source address of a request and would bypass the proxy, so block that path.
     a.faults().partition(Partition::These(vec![to])).await.expect("the node is running");
+    // So would a sync over a connection that `b` opens.
+    b.faults().partition(Partition::These(vec![a.local_addr()])).await.expect("the node is running");
     a.state().set("load", "a-value-to-be-seen").await.expect("it is set");
     // Other packets are not forwarded meanwhile, so `b` appears slow.
     let original = timeout(TIMEOUT, async {
@@ -171,33 +183,35 @@ fn stateless(local: &Local) -> Beside<history::History> {
 }
 
 /// A node without endpoint state still delivers an event that follows a state update in the same packet.
-#[tokio::test]
-async fn node_without_state_skips_state_messages_and_reads_the_rest() {
-    let nodes = three().await;
-    let old = Driver::bind("127.0.0.1:0").name("old").run(stateless).await.expect("the node starts");
-    let contact = old.contact(nodes[0].local_addr()).await.unwrap();
-    old.command(move |mine, cx| mine.in_core(cx, |core, cx| core.join(cx, &[contact]))).await.unwrap();
-    until(async || count_live(&nodes[0]).await == 4).await;
-    // The node rejects digests from peers that are not in its member list yet.
-    until(async || old.inspect(|mine| mine.core().swim().members().count()).await.unwrap() == 4).await;
-    let rejected = old.counters().await.unwrap().rejections();
-    let mut events = old.events();
-    let both = nodes[0].handle().command(|full, cx| {
-        full.in_also(cx, |state, cx| state.set(cx, "load", "1")).expect("it has state").expect("a short value");
-        full.event(cx, "deploy", b"v2", Filter::default()).expect("a short event")
+#[test]
+fn node_without_state_skips_state_messages_and_reads_the_rest() {
+    in_simulation(async || {
+        let nodes = three().await;
+        let old = Driver::bind("127.0.0.1:0").name("old").run(stateless).await.expect("the node starts");
+        let contact = old.contact(nodes[0].local_addr()).await.unwrap();
+        old.command(move |mine, cx| mine.in_core(cx, |core, cx| core.join(cx, &[contact]))).await.unwrap();
+        until(async || count_live(&nodes[0]).await == 4).await;
+        // The node rejects digests from peers that are not in its member list yet.
+        until(async || old.inspect(|mine| mine.core().swim().members().count()).await.unwrap() == 4).await;
+        let rejected = old.counters().await.unwrap().rejections();
+        let mut events = old.events();
+        let both = nodes[0].handle().command(|full, cx| {
+            full.in_also(cx, |state, cx| state.set(cx, "load", "1")).expect("it has state").expect("a short value");
+            full.event(cx, "deploy", b"v2", Filter::default()).expect("a short event")
+        });
+        both.await.unwrap();
+        let delivered = async {
+            while !matches!(
+                events.next().await.expect("the node is running"),
+                Notification::Event(StackEvent::Core(CoreEvent::Delivered(_)))
+            ) {}
+        };
+        timeout(TIMEOUT, delivered).await.expect("timed out");
+        until(async || own(&nodes[2], "a", "load").await.is_some()).await;
+        let counters = old.counters().await.unwrap();
+        assert!(counters.dropped().unknown_message > 0, "{counters:?}");
+        assert_eq!(counters.rejections(), rejected, "{counters:?}");
     });
-    both.await.unwrap();
-    let delivered = async {
-        while !matches!(
-            events.next().await.expect("the node is running"),
-            Notification::Event(StackEvent::Core(CoreEvent::Delivered(_)))
-        ) {}
-    };
-    timeout(TIMEOUT, delivered).await.expect("timed out");
-    until(async || own(&nodes[2], "a", "load").await.is_some()).await;
-    let counters = old.counters().await.unwrap();
-    assert!(counters.dropped().unknown_message > 0, "{counters:?}");
-    assert_eq!(counters.rejections(), rejected, "{counters:?}");
 }
 
 #[tokio::test]
@@ -220,21 +234,23 @@ async fn shared_keys_survive_restart_and_own_keys_do_not() {
 }
 
 #[cfg(feature = "kv")]
-#[tokio::test]
-async fn internal_keys_cannot_be_changed_and_their_names_stay_usable_elsewhere() {
-    let node = named("a").kv(bruit::kv::Config::default()).start().await.unwrap();
-    let (state, claim) = (node.state(), "00000000000000ab");
-    for (key, value) in [("kv", "up"), ("aggregate", "1"), ("ring", "ready 127.0.0.1:80")] {
-        assert!(matches!(state.set(key, value).await, Err(CallError::ReservedKey(_))), "{key}");
-    }
-    assert!(matches!(state.remove("kv").await, Err(CallError::ReservedKey(_))));
-    assert!(matches!(state.set_in("ring-owners", claim, "x").await, Err(CallError::ReservedKey(_))));
-    assert!(matches!(state.remove_in("ring-owners", claim).await, Err(CallError::ReservedKey(_))));
-    assert!(node.kv().ready(TIMEOUT).await.unwrap());
-    assert!(node.kv().write(bruit::kv::Write::new().put(format!("state/ring-owners/{claim}"), "x")).await.is_err());
-    assert_eq!(own(&node, "a", "kv").await.as_deref(), Some("1"));
-    for key in ["aggregate", "ring", "protocols"] {
-        state.set(key, "blue").await.unwrap();
-        state.remove(key).await.unwrap();
-    }
+#[test]
+fn internal_keys_cannot_be_changed_and_their_names_stay_usable_elsewhere() {
+    in_simulation(async || {
+        let node = named("a").kv(bruit::kv::Config::default()).start().await.unwrap();
+        let (state, claim) = (node.state(), "00000000000000ab");
+        for (key, value) in [("kv", "up"), ("aggregate", "1"), ("ring", "ready 127.0.0.1:80")] {
+            assert!(matches!(state.set(key, value).await, Err(CallError::ReservedKey(_))), "{key}");
+        }
+        assert!(matches!(state.remove("kv").await, Err(CallError::ReservedKey(_))));
+        assert!(matches!(state.set_in("ring-owners", claim, "x").await, Err(CallError::ReservedKey(_))));
+        assert!(matches!(state.remove_in("ring-owners", claim).await, Err(CallError::ReservedKey(_))));
+        assert!(node.kv().ready(TIMEOUT).await.unwrap());
+        assert!(node.kv().write(bruit::kv::Write::new().put(format!("state/ring-owners/{claim}"), "x")).await.is_err());
+        assert_eq!(own(&node, "a", "kv").await.as_deref(), Some("1"));
+        for key in ["aggregate", "ring", "protocols"] {
+            state.set(key, "blue").await.unwrap();
+            state.remove(key).await.unwrap();
+        }
+    });
 }

@@ -1,6 +1,7 @@
 //! Watches and the inbox implement `Stream`: they wake a waiting task, and end when the node stops.
 
 use crate::nodes::{join, named};
+use crate::simulation::in_simulation;
 use crate::wait::TIMEOUT;
 use bruit::{Filter, PeerId};
 use futures_core::Stream;
@@ -31,27 +32,31 @@ where
     next.await
 }
 
-#[tokio::test]
-async fn inbox() {
-    let node = named("a").start().await.unwrap();
-    let (message, inbox) = next_after(node.inbox(), node.send_to(PeerId::named("a"), "hello")).await;
-    assert_eq!(message.unwrap().payload, b"hello");
-    assert!(next_after(inbox, node.stop()).await.0.is_none());
+#[test]
+fn inbox() {
+    in_simulation(async || {
+        let node = named("a").start().await.unwrap();
+        let (message, inbox) = next_after(node.inbox(), node.send_to(PeerId::named("a"), "hello")).await;
+        assert_eq!(message.unwrap().payload, b"hello");
+        assert!(next_after(inbox, node.stop()).await.0.is_none());
+    });
 }
 
-#[tokio::test]
-async fn member_watch() {
-    let node = named("a").start().await.unwrap();
-    let (members, watch) = spawn_next(node.watch_members(Filter::parse(["role=web"]).unwrap())).await;
-    assert!(members.unwrap().is_empty());
-    let (members, watch) = next_after(watch, async {
-        let web = named("b").tag("role", "web").start().await.unwrap();
-        join(&web, &node).await;
-    })
-    .await;
-    assert_eq!(members.unwrap()[0].name(), "b");
-    node.stop().await;
-    assert!(spawn_next(watch).await.0.is_none());
+#[test]
+fn member_watch() {
+    in_simulation(async || {
+        let node = named("a").start().await.unwrap();
+        let (members, watch) = spawn_next(node.watch_members(Filter::parse(["role=web"]).unwrap())).await;
+        assert!(members.unwrap().is_empty());
+        let (members, watch) = next_after(watch, async {
+            let web = named("b").tag("role", "web").start().await.unwrap();
+            join(&web, &node).await;
+        })
+        .await;
+        assert_eq!(members.unwrap()[0].name(), "b");
+        node.stop().await;
+        assert!(spawn_next(watch).await.0.is_none());
+    });
 }
 
 /// Requests that do not fit into the command queue are still delivered if the streams are first polled outside the runtime.
@@ -73,38 +78,44 @@ async fn member_watches_polled_outside_the_runtime() {
 }
 
 #[cfg(feature = "kv")]
-#[tokio::test]
-async fn kv_watch() {
-    let node = named("a").kv(bruit::kv::Config::default()).start().await.unwrap();
-    let kv = node.kv();
-    assert!(kv.ready(TIMEOUT).await.unwrap());
-    let (event, watch) = next_after(kv.watch("", None).await.unwrap(), kv.put("k", "v")).await;
-    assert!(matches!(event, Some(bruit::kv::WatchEvent::Put(entry)) if entry.key == "k"));
-    assert!(next_after(watch, node.stop()).await.0.is_none());
+#[test]
+fn kv_watch() {
+    in_simulation(async || {
+        let node = named("a").kv(bruit::kv::Config::default()).start().await.unwrap();
+        let kv = node.kv();
+        assert!(kv.ready(TIMEOUT).await.unwrap());
+        let (event, watch) = next_after(kv.watch("", None).await.unwrap(), kv.put("k", "v")).await;
+        assert!(matches!(event, Some(bruit::kv::WatchEvent::Put(entry)) if entry.key == "k"));
+        assert!(next_after(watch, node.stop()).await.0.is_none());
+    });
 }
 
 #[cfg(feature = "aggregate")]
-#[tokio::test]
-async fn aggregate_watch() {
-    let node = named("a").aggregate(bruit::AggregateConfig::default()).start().await.unwrap();
-    node.aggregate().set("load", 2.0).await.unwrap();
-    let (summary, watch) = spawn_next(node.aggregate().watch(bruit::Query::of("load").unwrap()).await.unwrap()).await;
-    assert_eq!(summary.unwrap().sum, 2.0);
-    node.stop().await;
-    assert!(spawn_next(watch).await.0.is_none());
+#[test]
+fn aggregate_watch() {
+    in_simulation(async || {
+        let node = named("a").aggregate(bruit::AggregateConfig::default()).start().await.unwrap();
+        node.aggregate().set("load", 2.0).await.unwrap();
+        let (summary, watch) = spawn_next(node.aggregate().watch(bruit::Query::of("load").unwrap()).await.unwrap()).await;
+        assert_eq!(summary.unwrap().sum, 2.0);
+        node.stop().await;
+        assert!(spawn_next(watch).await.0.is_none());
+    });
 }
 
 #[cfg(feature = "ring")]
-#[tokio::test]
-async fn ring_watch() {
-    let node = named("a").ring(bruit::ring::Config::default()).start().await.unwrap();
-    let ring = node.ring();
-    let (snapshot, watch) = spawn_next(ring.watch().unwrap()).await;
-    assert!(snapshot.unwrap().ring().is_err(), "no member is ready yet");
-    let (mut snapshot, mut watch) = next_after(watch, ring.set_status(bruit::ring::RingStatus::Ready)).await;
-    while snapshot.unwrap().ring().is_err() {
-        (snapshot, watch) = spawn_next(watch).await;
-    }
-    node.stop().await;
-    assert!(spawn_next(watch).await.0.is_none());
+#[test]
+fn ring_watch() {
+    in_simulation(async || {
+        let node = named("a").ring(bruit::ring::Config::default()).start().await.unwrap();
+        let ring = node.ring();
+        let (snapshot, watch) = spawn_next(ring.watch().unwrap()).await;
+        assert!(snapshot.unwrap().ring().is_err(), "no member is ready yet");
+        let (mut snapshot, mut watch) = next_after(watch, ring.set_status(bruit::ring::RingStatus::Ready)).await;
+        while snapshot.unwrap().ring().is_err() {
+            (snapshot, watch) = spawn_next(watch).await;
+        }
+        node.stop().await;
+        assert!(spawn_next(watch).await.0.is_none());
+    });
 }

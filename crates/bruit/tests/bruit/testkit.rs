@@ -1,5 +1,5 @@
 //! Tests the features of simulated nodes under faults.
-#![cfg(all(feature = "testkit", feature = "aggregate", feature = "kv", feature = "ring"))]
+#![cfg(all(feature = "aggregate", feature = "kv", feature = "ring"))]
 
 use bruit::kv::{self, Cursor, WatchEvent, Write};
 use bruit::ring::{self, RingStatus, Route};

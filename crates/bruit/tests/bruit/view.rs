@@ -1,8 +1,9 @@
-//! Partial membership on real sockets.
+//! Partial membership.
 
 use crate::nodes::{address, count_live, named};
+use crate::simulation::in_simulation;
 use crate::wait::{self, TIMEOUT, until_event};
-use bruit::{CallError, Coverage, Event, Filter, Membership, Node, StateConfig};
+use bruit::{CallError, Coverage, Event, Filter, Membership, Node};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
@@ -39,23 +40,25 @@ async fn is_repaired(origin: &Node, survivors: &[Node]) -> bool {
     reached.len() == survivors.len()
 }
 
-#[tokio::test]
-async fn event_reaches_all_survivors_after_half_of_200_nodes_fail() {
-    let first = node("n0", Membership::Partial, &[]).await;
-    let seeds = [address(&first)];
-    let mut nodes = vec![first];
-    for i in 1..200 {
-        nodes.push(node(&format!("n{i}"), Membership::Partial, &seeds).await);
-    }
-    until(&nodes, "neighbours", has_neighbours).await;
-    // The active view is bounded, and the passive view holds further nodes.
-    let view = nodes[7].view().await.unwrap().unwrap();
-    assert!(view.neighbours.len() <= 5 && view.reserve.len() > 5 && view.full.is_none(), "{view:?}");
-    assert!(count_live(&nodes[7]).await <= 6);
-    drop(nodes.split_off(100));
-    wait::until(async || is_repaired(&nodes[3], &nodes).await).await;
-    let waited = nodes[3].event_wait(Filter::all(), "deploy", "v1", Coverage::Count(100), TIMEOUT).await.unwrap();
-    assert!(waited.met && waited.covered == 100 && waited.missing.is_none(), "{waited:?}");
+#[test]
+fn event_reaches_all_survivors_after_half_of_200_nodes_fail() {
+    in_simulation(async || {
+        let first = node("n0", Membership::Partial, &[]).await;
+        let seeds = [address(&first)];
+        let mut nodes = vec![first];
+        for i in 1..200 {
+            nodes.push(node(&format!("n{i}"), Membership::Partial, &seeds).await);
+        }
+        until(&nodes, "neighbours", has_neighbours).await;
+        // The active view is bounded, and the passive view holds further nodes.
+        let view = nodes[7].view().await.unwrap().unwrap();
+        assert!(view.neighbours.len() <= 5 && view.reserve.len() > 5 && view.full.is_none(), "{view:?}");
+        assert!(count_live(&nodes[7]).await <= 6);
+        drop(nodes.split_off(100));
+        wait::until(async || is_repaired(&nodes[3], &nodes).await).await;
+        let waited = nodes[3].event_wait(Filter::all(), "deploy", "v1", Coverage::Count(100), TIMEOUT).await.unwrap();
+        assert!(waited.met && waited.covered == 100 && waited.missing.is_none(), "{waited:?}");
+    });
 }
 
 #[tokio::test]
@@ -69,77 +72,86 @@ async fn departed_neighbour_is_reported_as_left() {
     assert_eq!(one.members().await.unwrap().len(), 1);
 }
 
+#[cfg(feature = "state")]
+#[tokio::test]
+async fn endpoint_state_needs_full_membership() {
+    let state = Node::bind("127.0.0.1:0").membership(Membership::Partial).state(bruit::StateConfig::default()).start().await;
+    assert!(state.unwrap_err().to_string().starts_with("endpoint state requires full membership"));
+}
+
 #[tokio::test]
 async fn features_that_need_full_membership_return_an_error() {
-    let state = Node::bind("127.0.0.1:0").membership(Membership::Partial).state(StateConfig::default()).start().await;
-    assert!(state.unwrap_err().to_string().starts_with("endpoint state requires full membership"));
     let one = node("one", Membership::Partial, &[]).await;
     let wait = one.event_wait(Filter::all(), "deploy", "", Coverage::All, Duration::from_secs(1)).await;
     assert!(matches!(wait, Err(CallError::Partial(_))), "{wait:?}");
     assert!(matches!(one.force_leave("two", false).await, Err(CallError::Partial(_))));
 }
 
-#[tokio::test]
-async fn partial_node_reports_a_seed_with_full_membership() {
-    let full = node("full", Membership::Full, &[]).await;
-    let lost = node("lost", Membership::Partial, &[address(&full)]).await;
-    let nodes = [lost];
-    until(&nodes, "the seed is reported", async |node| node.view().await.unwrap().unwrap().full.as_deref() == Some("full")).await;
-    assert_eq!(full.members().await.unwrap().len(), 1);
+#[test]
+fn partial_node_reports_a_seed_with_full_membership() {
+    in_simulation(async || {
+        let full = node("full", Membership::Full, &[]).await;
+        let lost = node("lost", Membership::Partial, &[address(&full)]).await;
+        let nodes = [lost];
+        until(&nodes, "the seed is reported", async |node| node.view().await.unwrap().unwrap().full.as_deref() == Some("full"))
+            .await;
+        assert_eq!(full.members().await.unwrap().len(), 1);
+    });
 }
 
 /// Does rolling restarts from `full` through `both` to `partial` and back, while an event is sent every 50 ms.
-#[tokio::test]
-async fn running_cluster_switches_membership_mode() {
-    const N: usize = 6;
-    let dir = std::env::temp_dir().join(format!("bruit-view-{}", std::process::id()));
-    let start = async |i: usize, membership, seeds: Vec<String>| {
-        let node = Node::bind("127.0.0.1:0").name(format!("n{i}")).membership(membership).seeds(seeds);
-        let node = node.data_dir(dir.join(i.to_string()));
-        node.start().await.unwrap()
-    };
-    let mut nodes = vec![start(0, Membership::Full, vec![]).await];
-    for i in 1..N {
-        let seeds = vec![address(&nodes[0])];
-        nodes.push(start(i, Membership::Full, seeds).await);
-    }
-    until(&nodes, "members", async |node| node.members().await.unwrap().len() == N).await;
-    // A node needs one delivered event as the starting point for catching up after a restart.
-    let report = nodes[1].event_wait(Filter::all(), "hello", "", Coverage::All, TIMEOUT).await.unwrap();
-    assert!(report.met, "{report:?}");
-    let mut received: BTreeMap<usize, Vec<String>> = BTreeMap::new();
-    let (mut subscriptions, mut sent): (Vec<_>, Vec<String>) = (nodes.iter().map(Node::events).collect(), Vec::new());
-    for membership in [Membership::Both, Membership::Partial, Membership::Both, Membership::Full] {
-        for i in 0..N {
-            nodes[i].leave().await.unwrap();
-            while let Some(event) = subscriptions[i].next().await {
-                record(&mut received, i, event);
-            }
-            let other = (i + 1) % N;
-            sent.push(format!("{membership:?}-{i}-{}", sent.len()));
-            nodes[other].event(sent.last().unwrap(), "").await.unwrap();
-            let seeds = nodes.iter().enumerate().filter(|x| x.0 != i).map(|x| address(x.1)).collect();
-            nodes[i] = start(i, membership, seeds).await;
-            subscriptions[i] = nodes[i].events();
-            for _ in 0..10 {
-                sleep(Duration::from_millis(50)).await;
+#[test]
+fn running_cluster_switches_membership_mode() {
+    in_simulation(async || {
+        const N: usize = 6;
+        // A node restarts on another port.
+        let mut ports = 7000..;
+        let mut start = async |i: usize, membership, seeds: Vec<String>| {
+            let node = Node::bind(format!("127.0.0.1:{}", ports.next().unwrap())).name(format!("n{i}"));
+            node.membership(membership).seeds(seeds).data_dir(i.to_string()).start().await.unwrap()
+        };
+        let mut nodes = vec![start(0, Membership::Full, vec![]).await];
+        for i in 1..N {
+            let seeds = vec![address(&nodes[0])];
+            nodes.push(start(i, Membership::Full, seeds).await);
+        }
+        until(&nodes, "members", async |node| node.members().await.unwrap().len() == N).await;
+        // A node needs one delivered event as the starting point for catching up after a restart.
+        let report = nodes[1].event_wait(Filter::all(), "hello", "", Coverage::All, TIMEOUT).await.unwrap();
+        assert!(report.met, "{report:?}");
+        let mut received: BTreeMap<usize, Vec<String>> = BTreeMap::new();
+        let (mut subscriptions, mut sent): (Vec<_>, Vec<String>) = (nodes.iter().map(Node::events).collect(), Vec::new());
+        for membership in [Membership::Both, Membership::Partial, Membership::Both, Membership::Full] {
+            for i in 0..N {
+                nodes[i].leave().await.unwrap();
+                while let Some(event) = subscriptions[i].next().await {
+                    record(&mut received, i, event);
+                }
+                let other = (i + 1) % N;
                 sent.push(format!("{membership:?}-{i}-{}", sent.len()));
                 nodes[other].event(sent.last().unwrap(), "").await.unwrap();
+                let seeds = nodes.iter().enumerate().filter(|x| x.0 != i).map(|x| address(x.1)).collect();
+                nodes[i] = start(i, membership, seeds).await;
+                subscriptions[i] = nodes[i].events();
+                for _ in 0..10 {
+                    sleep(Duration::from_millis(50)).await;
+                    sent.push(format!("{membership:?}-{i}-{}", sent.len()));
+                    nodes[other].event(sent.last().unwrap(), "").await.unwrap();
+                }
             }
         }
-    }
-    sent.sort();
-    for (i, subscription) in subscriptions.iter_mut().enumerate() {
-        while sent.iter().any(|name| !received[&i].contains(name))
-            && let Ok(Some(event)) = timeout(TIMEOUT, subscription.next()).await
-        {
-            record(&mut received, i, event);
+        sent.sort();
+        for (i, subscription) in subscriptions.iter_mut().enumerate() {
+            while sent.iter().any(|name| !received[&i].contains(name))
+                && let Ok(Some(event)) = timeout(TIMEOUT, subscription.next()).await
+            {
+                record(&mut received, i, event);
+            }
+            let times = |name: &String| received[&i].iter().filter(|received| *received == name).count();
+            let wrong_counts: Vec<(&String, usize)> = sent.iter().map(|name| (name, times(name))).filter(|x| x.1 != 1).collect();
+            assert!(wrong_counts.is_empty(), "n{i} did not deliver these exactly once: {wrong_counts:?}");
         }
-        let times = |name: &String| received[&i].iter().filter(|received| *received == name).count();
-        let wrong_counts: Vec<(&String, usize)> = sent.iter().map(|name| (name, times(name))).filter(|x| x.1 != 1).collect();
-        assert!(wrong_counts.is_empty(), "n{i} did not deliver these exactly once: {wrong_counts:?}");
-    }
-    std::fs::remove_dir_all(dir).unwrap();
+    });
 }
 
 fn record(received: &mut BTreeMap<usize, Vec<String>>, i: usize, event: Event) {

@@ -1,4 +1,4 @@
-//! Helpers for waiting on real nodes.
+//! Helpers for waiting on nodes, in real or virtual time.
 
 use bruit::{Builder, Event, Events, Node, StartError};
 use std::time::Duration;

@@ -1,6 +1,7 @@
-//! A leave hands the data over or reports that it could not, on real sockets and in the test kit.
+//! A leave hands the data over or reports that it could not, for a `Node` and in the test kit's `Cluster`.
 
 use crate::nodes::named;
+use crate::simulation::in_simulation;
 use crate::wait::TIMEOUT;
 use bruit::kv::Config;
 use bruit::lifecycle::Phase;
@@ -18,21 +19,25 @@ async fn cut_off_writer() -> (Node, Node) {
     (a, b)
 }
 
-#[tokio::test]
-async fn leave_that_loses_a_write_fails() {
-    let (_a, b) = cut_off_writer().await;
-    assert!(matches!(b.try_leave(Duration::from_millis(300)).await, Err(CallError::NotHandedOver { .. })));
-    b.kv().put("k", "still accepted").await.unwrap();
-    assert_eq!(b.leave().await, Err(Stopped));
-    assert!(!b.is_running() && b.lifecycle().handover_failed);
+#[test]
+fn leave_that_loses_a_write_fails() {
+    in_simulation(async || {
+        let (_a, b) = cut_off_writer().await;
+        assert!(matches!(b.try_leave(Duration::from_millis(300)).await, Err(CallError::NotHandedOver { .. })));
+        b.kv().put("k", "still accepted").await.unwrap();
+        assert_eq!(b.leave().await, Err(Stopped));
+        assert!(!b.is_running() && b.lifecycle().handover_failed);
+    });
 }
 
-#[tokio::test]
-async fn cancelled_leave_runs_to_its_end() {
-    let (_a, b) = cut_off_writer().await;
-    assert!(tokio::time::timeout(Duration::ZERO, b.leave()).await.is_err());
-    assert_eq!(tokio::time::timeout(TIMEOUT, b.wait_for_lifecycle(|_| false)).await, Ok(Err(Stopped)));
-    assert_eq!(b.lifecycle().phase, Phase::Left);
+#[test]
+fn cancelled_leave_runs_to_its_end() {
+    in_simulation(async || {
+        let (_a, b) = cut_off_writer().await;
+        assert!(tokio::time::timeout(Duration::ZERO, b.leave()).await.is_err());
+        assert_eq!(tokio::time::timeout(TIMEOUT, b.wait_for_lifecycle(|_| false)).await, Ok(Err(Stopped)));
+        assert_eq!(b.lifecycle().phase, Phase::Left);
+    });
 }
 
 /// Returns three simulated nodes. The last is cut off, and holds a write that the others lack.
