@@ -152,7 +152,8 @@ fn unknown_settings_of_resolv_conf_are_ignored() {
 #[tokio::test]
 async fn the_next_server_is_asked_if_one_is_silent_or_fails() {
     let silent = UdpSocket::bind("127.0.0.1:0").await.unwrap();
-    let failing = server(vec![(SERVICE.into(), Entry::ServFail)], 0).await;
+    // It fails for the targets too, because a late answer from the working server sends their queries here.
+    let failing = server(many(8).into_iter().map(|(name, _)| (name, Entry::ServFail)).collect(), 0).await;
     let servers = [silent.local_addr().unwrap(), failing, server(many(8), 0).await];
     let found = find("options timeout:1 attempts:5", &servers, SERVICE).await;
     assert!(found.addresses.len() == 8 && found.is_complete(), "{found:?}");
