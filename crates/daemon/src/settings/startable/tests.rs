@@ -68,6 +68,9 @@ async fn agent_starts_with_every_valid_configuration() {
     let longer = "n".repeat(70_000);
     let extremes =
         ["0", "1", "3", "100", "0.1", "1ns", "10ms", "500000000000years", "1MiB", "1e30", "99999999999 TiB", "a=b", "é /%"];
+    // A relative path would create the socket in the source tree.
+    let socket_names = extremes.into_iter().chain([&*long, &longer]);
+    let sockets: Vec<String> = socket_names.map(|name| scratch.join(name).display().to_string()).collect();
     let bases: [&[(&str, &str)]; 3] = [
         &[("BRUIT_STATE_DETECTOR", "both"), ("BRUIT_EVENTS_SPREAD", "rumor"), (KEY_FILE, &paths[0])],
         &[("BRUIT_MEMBERSHIP", "partial"), ("BRUIT_HTTP", OWN_ADDRESS)],
@@ -75,6 +78,7 @@ async fn agent_starts_with_every_valid_configuration() {
     ];
     for (setting, variable) in variables() {
         let values: Vec<&str> = match setting.flag.map_or("", |(_, placeholder)| placeholder) {
+            _ if variable == "BRUIT_HANDLER_SOCKET" => sockets.iter().map(String::as_str).collect(),
             "FILE" | "DIR" => paths.iter().map(String::as_str).collect(),
             address if address.contains("GROUP") => vec!["239.77.0.1:0", "[ff02::77]:0"],
             address if address.contains("PORT") => vec![OWN_ADDRESS, "127.0.0.1:0"],
