@@ -120,6 +120,9 @@ pub struct Activity {
     /// The condition that stops the scene's timer.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub goal: Option<String>,
+    /// For `caption`: what the demo is doing to prepare the cluster for the scene. Absent once the scene has begun.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub preparation: Option<String>,
     /// The observed result.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub seen: Option<String>,

@@ -2,7 +2,9 @@
 
 #[cfg(test)]
 use crate::openapi::Operation;
+use crate::state::StateValue;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 /// A request to act on one node.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -51,6 +53,36 @@ pub struct Loss {
     pub percent: u32,
 }
 
+/// A request to play a scene.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct SceneRequest {
+    /// The name of the scene.
+    pub step: String,
+}
+
+/// The query that selects a key of endpoint state.
+#[derive(Debug, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct CopiesQuery {
+    /// The key. Required.
+    pub key: String,
+    /// The node that owns the key. Either this or `namespace` is required.
+    pub node: Option<String>,
+    /// The namespace of a shared key.
+    pub namespace: Option<String>,
+}
+
+/// The nodes' copies of one key of endpoint state.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct KeyCopies {
+    /// The copy of each node that is neither stopped nor paused, keyed by node name. It is null if the node has none.
+    pub copies: BTreeMap<String, Option<StateValue>>,
+}
+
 /// The result of an action.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -59,6 +91,8 @@ pub struct Done {
     /// Always true.
     #[cfg_attr(test, schemars(schema_with = "crate::openapi::always_true"))]
     pub done: bool,
+    /// A description of the effect, for humans.
+    pub detail: String,
 }
 
 /// The description of the scene that the demo is showing.
@@ -74,6 +108,9 @@ pub struct SceneCaption {
     pub goal: String,
     /// The scene's time limit, in milliseconds.
     pub bound: u64,
+    /// What the demo is doing to prepare the cluster for the scene. Absent once the scene has begun.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub preparation: Option<String>,
 }
 
 /// The result of a scene.
@@ -140,9 +177,21 @@ pub(crate) fn operations() -> Vec<Operation> {
             .summary("Demo only: drop this percentage of all datagrams.")
             .body::<Loss>()
             .json::<Done>("The action was applied."),
+        Operation::new("post", "/v1/demo/play")
+            .scope("admin")
+            .summary("Demo only: interrupt the current scene, prepare the cluster for this one, and play it.")
+            .body::<SceneRequest>()
+            .json::<Done>("The preparation has begun. The result will appear in `/v1/scenes`."),
+        Operation::new("get", "/v1/demo/copies")
+            .scope("read")
+            .summary("Demo only: read a key of endpoint state on every node.")
+            .query::<CopiesQuery>()
+            .json::<KeyCopies>("The copies."),
         Operation::new("get", "/v1/scenes")
             .scope("read")
-            .summary("Demo only: list the results of the scenes played so far, in order.")
+            .summary(
+                "Demo only: list the results of the scenes played so far, in order. Playing a scene again discards its result.",
+            )
             .json::<Vec<SceneResult>>("The scenes."),
     ]
 }

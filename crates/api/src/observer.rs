@@ -65,6 +65,9 @@ pub struct Picture {
     /// Demo only: the results of the scenes played so far, in order.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scenes: Option<Vec<SceneResult>>,
+    /// Demo only: the names of all scenes that can be played, in order.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub steps: Option<Vec<String>>,
 }
 
 /// A node in a snapshot.

@@ -10,6 +10,7 @@ mod names;
 mod packets;
 mod page;
 mod routes;
+mod scenes;
 mod standing_queries;
 mod stream;
 mod view;
@@ -27,12 +28,12 @@ pub use watched::{RunState, Watched};
 
 use axum::http::StatusCode;
 use bruit::{Event, Events, Membership, Node};
-use bruit_api::activity::{Activity, ActivityKind, Size};
-use bruit_api::demo::{SceneCaption, SceneResult};
+use bruit_api::activity::{Activity, ActivityKind};
 use bruit_http::{Problem, ProblemCode};
 use infections::Infections;
 use names::{Departed, NameCache};
 use packets::Packets;
+use scenes::Scenes;
 use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -60,10 +61,7 @@ pub struct Observed {
     packets: Packets,
     /// The packet loss that the demo injects, in percent.
     loss: AtomicU32,
-    /// The demo's current scene, if any.
-    caption: Mutex<Option<SceneCaption>>,
-    /// The results of the demo scenes played so far. Each scene runs once, so there are about a dozen.
-    scenes: Mutex<Vec<SceneResult>>,
+    scenes: Mutex<Scenes>,
     /// The maximum number of open streams, and a semaphore with the remaining capacity.
     streams: (usize, Semaphore),
 }
@@ -105,7 +103,6 @@ impl Observer {
             infections: Mutex::default(),
             packets: Packets::default(),
             loss: AtomicU32::new(0),
-            caption: Mutex::default(),
             scenes: Mutex::default(),
             streams: (max_streams, Semaphore::new(max_streams)),
         }))
@@ -209,40 +206,6 @@ impl Observed {
     /// Returns how far the event with this id has spread among the watched nodes.
     pub fn coverage(&self, event: &str) -> Coverage {
         lock(&self.infections).coverage(event)
-    }
-
-    /// Records that a demo scene has begun or, with `None`, that the scenes have ended.
-    pub fn set_caption(&self, caption: Option<SceneCaption>) {
-        lock(&self.caption).clone_from(&caption);
-        let activity = activity::now(ActivityKind::Caption);
-        self.journal.add(&match caption {
-            Some(SceneCaption { step, claim, goal, bound }) => {
-                Activity { step: Some(step), claim: Some(claim), goal: Some(goal), bound: Some(bound), ..activity }
-            }
-            None => activity,
-        });
-    }
-
-    /// Records the result of a demo scene.
-    pub fn record_scene(&self, scene: SceneResult) {
-        lock(&self.scenes).push(scene.clone());
-        self.journal.add(&Activity {
-            step: Some(scene.step),
-            claim: Some(scene.claim),
-            goal: Some(scene.goal),
-            seen: Some(scene.seen),
-            bound: Some(scene.bound),
-            done: Some(scene.done),
-            ok: Some(scene.ok),
-            ms: Some(scene.ms),
-            bytes: Some(Size::Total(scene.bytes)),
-            ..activity::now(ActivityKind::Scene)
-        });
-    }
-
-    /// Returns the results of the demo scenes played so far.
-    pub fn scenes(&self) -> Vec<SceneResult> {
-        lock(&self.scenes).clone()
     }
 
     /// Returns the number of open streams.

@@ -79,6 +79,7 @@ pub(super) async fn picture(State(observer): State<Observer>) -> JsonResult<Pict
     let views = observer.views(&watched).await;
     let names = names(&views);
     let convert = |view: &View| view.values().map(|member| (member.name(), member_view(member, &names))).collect();
+    let scenes = lock(&observer.scenes).clone();
     let infections = lock(&observer.infections);
     Ok(Json(Picture {
         demo: observer.is_demo(),
@@ -93,8 +94,9 @@ pub(super) async fn picture(State(observer): State<Observer>) -> JsonResult<Pict
         views: watched.iter().zip(&views).filter_map(|(node, view)| Some((node.name.clone(), convert(view.as_ref()?)))).collect(),
         events: infections.events(),
         infections: infections.infections(),
-        caption: lock(&observer.caption).clone(),
-        scenes: observer.is_demo().then(|| observer.scenes()),
+        caption: scenes.caption,
+        scenes: observer.is_demo().then_some(scenes.results),
+        steps: observer.is_demo().then_some(scenes.names),
     }))
 }
 

@@ -2,8 +2,11 @@
 
 mod cluster;
 mod command;
+mod copies;
 mod faults;
 mod neighbours;
+mod player;
+mod preparation;
 mod scenes;
 mod server;
 mod stage;
@@ -18,23 +21,19 @@ use bruit::Profile;
 use bruit_api::demo::SceneResult;
 use bruit_observer::Observer;
 use cluster::Cluster;
-use command::CommandRequest;
-use scenes::Scene;
+use player::{Player, StartSignals, Tour};
 use serde_json::json;
-use stage::{CurrentScene, Outcome, Stage};
+use stage::{CurrentScene, Stage};
 use std::process::ExitCode;
-use std::time::Duration;
+use std::sync::Arc;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{mpsc, watch};
 use tokio::task::spawn_blocking;
-use tokio::time::sleep;
 
 /// The default address of the web page.
 const DEFAULT_PAGE_ADDRESS: &str = "127.0.0.1:0";
 /// The maximum number of concurrent event streams to the page.
 const MAX_STREAMS: usize = 64;
-/// The pause after each scene, in which its caption and result can be read.
-const READING_TIME: Duration = Duration::from_secs(3);
 /// The capacity of the queue of commands from the keyboard and the page.
 const MAX_PENDING_COMMANDS: usize = 16;
 
@@ -54,29 +53,26 @@ pub(crate) fn run(options: &DemoOptions, format: Format) -> Result<ExitCode> {
 async fn start(options: &DemoOptions) -> Result<(Stage, SceneResult, watch::Receiver<CurrentScene>)> {
     let membership = options.membership.into();
     let observer = Observer::for_demo(getrandom::u64()?, membership, cluster::ROUND, MAX_STREAMS);
+    let scenes = scenes::of(membership);
+    observer.set_scene_names(scenes.iter().map(|scene| scene.caption.step.into()).collect());
     let (now, shown) = watch::channel(CurrentScene::default());
     // All nodes run on one machine.
     let spread = options.spread.spread(Profile::Local, None);
     let mut stage = Stage::new(Cluster::empty(observer, spread, membership, options.ring), now);
-    stage.begin(scenes::START);
+    stage.begin(scenes[0].caption);
     stage.cluster.start(options.nodes, options.port).await?;
-    let seen = format!("{} nodes, the first on {}", options.nodes, stage.cluster.slots[0].at);
-    let played = stage.end(scenes::START, Outcome::new(true, seen));
+    let played = stage.end(scenes[0].caption, scenes::start::outcome(&stage));
     Ok((stage, played, shown))
-}
-
-async fn play(stage: &mut Stage, scene: &Scene) -> Result<SceneResult> {
-    stage.begin(scene.caption);
-    let outcome = (scene.play)(stage).await?;
-    Ok(stage.end(scene.caption, outcome))
 }
 
 /// Plays all scenes. Exits 1 if one failed or exceeded its time limit.
 async fn script(mut stage: Stage, first: SceneResult, format: Format) -> Result<ExitCode> {
     print(&first, format).await;
     let mut all_ok = first.ok;
-    for scene in scenes::of(stage.cluster.membership).iter().chain([&scenes::LAST]) {
-        let played = play(&mut stage, scene).await?;
+    for scene in scenes::of(stage.cluster.membership)[1..].iter().chain([&scenes::LAST]) {
+        stage.begin(scene.caption);
+        let outcome = (scene.play)(&mut stage).await?;
+        let played = stage.end(scene.caption, outcome);
         all_ok &= played.ok;
         print(&played, format).await;
     }
@@ -86,13 +82,15 @@ async fn script(mut stage: Stage, first: SceneResult, format: Format) -> Result<
 /// Serves the page until interrupted, and prints one line per scene.
 async fn serve_headless(stage: Stage, first: SceneResult, options: &DemoOptions, at: &str, format: Format) -> Result<ExitCode> {
     let commands = mpsc::channel(MAX_PENDING_COMMANDS);
-    let state = server::AppState { observer: stage.cluster.observer.clone(), commands: commands.0 };
+    let state = server::AppState::new(&stage.cluster, commands.0, Arc::default());
     let (_server, at) = server::serve(at, state).await?;
     format.print(&json!({ "page": format!("http://{at}/") }), || println!("page http://{at}/"));
     print(&first, format).await;
     let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+    let tour = if options.play { Tour::Skipped } else { Tour::Immediate };
+    let player = Player::new(stage, async |played: &SceneResult| print(played, format).await);
     tokio::select! {
-        driven = drive(stage, commands.1, !options.play, async |played: &SceneResult| print(played, format).await) => driven?,
+        () = player.run(tour, commands.1) => {}
         _ = interrupt.recv() => {}
         _ = terminate.recv() => {}
     }
@@ -108,51 +106,20 @@ async fn serve_with_terminal(
 ) -> Result<ExitCode> {
     let commands = mpsc::channel(MAX_PENDING_COMMANDS);
     let observer = stage.cluster.observer.clone();
-    let state = server::AppState { observer: observer.clone(), commands: commands.0.clone() };
+    let signals = Arc::new(StartSignals::default());
+    let state = server::AppState::new(&stage.cluster, commands.0.clone(), Arc::clone(&signals));
     let (_server, at) = server::serve(at, state).await?;
-    let table = table::Table::new(observer, now, commands.0, at);
+    let table = table::Table::new(table::Inputs { observer, now, commands: commands.0, signals: Arc::clone(&signals), page: at });
+    let tour = if options.play { Tour::Skipped } else { Tour::After(signals) };
+    let player = Player::new(stage, async |_: &SceneResult| {});
     tokio::select! {
-        driven = drive(stage, commands.1, !options.play, async |_: &SceneResult| {}) => driven?,
+        // The player goes first, so that the table's first frame shows whether the demo is waiting.
+        biased;
+        () = player.run(tour, commands.1) => {}
         shown = table.run() => shown?,
     }
     println!("stopped all nodes and closed the page at http://{at}/");
     Ok(ExitCode::SUCCESS)
-}
-
-/// Plays the scenes until the first user command arrives, and from then on executes commands.
-async fn drive(
-    mut stage: Stage,
-    mut commands: mpsc::Receiver<CommandRequest>,
-    scenes: bool,
-    mut on_result: impl AsyncFnMut(&SceneResult),
-) -> Result<()> {
-    let mut first = None;
-    if scenes {
-        tokio::select! {
-            request = commands.recv() => first = request,
-            played = play_all(&mut stage, &mut on_result) => played?,
-        }
-    } else {
-        stage.cluster.join_all()?;
-    }
-    stage.end_scenes();
-    while let Some((command, reply)) = match first.take() {
-        Some(request) => Some(request),
-        None => commands.recv().await,
-    } {
-        // The requester may have disconnected.
-        let _ = reply.send(stage.cluster.execute(&command).await);
-    }
-    Ok(())
-}
-
-async fn play_all(stage: &mut Stage, on_result: &mut impl AsyncFnMut(&SceneResult)) -> Result<()> {
-    for scene in scenes::of(stage.cluster.membership) {
-        let played = play(stage, scene).await?;
-        on_result(&played).await;
-        sleep(READING_TIME).await;
-    }
-    Ok(())
 }
 
 /// Prints a scene's result on a blocking thread, so that the nodes keep running if standard output blocks.

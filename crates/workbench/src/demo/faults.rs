@@ -18,6 +18,11 @@ impl Partitions {
         self.0.iter().any(|(island, _)| island.contains(&i))
     }
 
+    /// Returns whether a partition separates nodes `i` and `j`, in either direction.
+    pub(super) fn separates(&self, i: usize, j: usize) -> bool {
+        self.0.iter().any(|(island, _)| island.contains(&i) != island.contains(&j))
+    }
+
     /// Returns the blocked links of node `i`. Both ends of a link apply the block, so that open connections also break.
     pub(super) fn blocked_links(&self, i: usize, addresses: &[SocketAddr]) -> Partition {
         let lost = |from: usize, to: usize| {

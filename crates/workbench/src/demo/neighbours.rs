@@ -10,7 +10,7 @@ pub(super) struct Neighbours {
 }
 
 impl Neighbours {
-    fn among(stage: &Stage, views: &Views) -> Neighbours {
+    pub(super) fn among(stage: &Stage, views: &Views) -> Neighbours {
         let id = |i: usize| PeerId::named(stage.name(i));
         let running: BTreeSet<PeerId> = stage.cluster.running().map(id).collect();
         let neighbours = |i: usize| -> BTreeSet<PeerId> {
@@ -30,7 +30,7 @@ impl Neighbours {
     }
 
     /// Returns whether the graph is connected, and a description of it.
-    fn is_connected(&self) -> (bool, String) {
+    pub(super) fn is_connected(&self) -> (bool, String) {
         let all = self.links.len();
         let degrees = || self.links.values().map(BTreeSet::len);
         let (min, max) = (degrees().min().unwrap_or_default(), degrees().max().unwrap_or_default());

@@ -1,4 +1,4 @@
-//! The demo's scenes. Each has its own file, with a caption and a time limit.
+//! The demo's scenes. Each has its own file, with a caption, a precondition and a time limit.
 
 mod average;
 mod cut;
@@ -14,9 +14,11 @@ mod pause;
 mod refill;
 mod restart;
 mod resume;
+pub(super) mod start;
 mod stop;
 mod write;
 
+use super::preparation::Precondition;
 use super::stage::{Outcome, SceneFuture, Stage};
 use anyhow::Result;
 use bruit::Membership;
@@ -25,6 +27,8 @@ use std::time::Duration;
 /// A scripted step of the demo.
 pub(super) struct Scene {
     pub(super) caption: Caption,
+    /// The state that the scene presupposes. In the tour, the previous scene leaves the cluster in it.
+    pub(super) precondition: Precondition,
     pub(super) play: for<'a> fn(&'a mut Stage) -> SceneFuture<'a>,
 }
 
@@ -41,16 +45,9 @@ pub(super) struct Caption {
     pub(super) bound: Duration,
 }
 
-/// The caption of the first scene, which creates the cluster that the others act on.
-pub(super) const START: Caption = Caption {
-    step: "start",
-    claim: "all nodes start in one process, each with its own sockets",
-    goal: "every node is listening",
-    bound: Duration::from_secs(1),
-};
-
 /// The scenes for full membership, in order. [`LAST`] is separate, because it leaves no nodes to interact with.
-const FULL_SCENES: [Scene; 12] = [
+const FULL_SCENES: [Scene; 13] = [
+    start::SCENE,
     join::SCENE,
     event::SCENE,
     exchange::SCENE,
@@ -66,9 +63,9 @@ const FULL_SCENES: [Scene; 12] = [
 ];
 
 /// The scenes for partial membership, in order.
-const PARTIAL_SCENES: [Scene; 5] = [meet::SCENE, event::SCENE, average::SCENE, halve::SCENE, refill::SCENE];
+const PARTIAL_SCENES: [Scene; 6] = [start::SCENE, meet::SCENE, event::SCENE, average::SCENE, halve::SCENE, refill::SCENE];
 
-/// Returns the scenes for a membership mode.
+/// Returns the scenes for a membership mode. The first starts the nodes.
 pub(super) fn of(membership: Membership) -> &'static [Scene] {
     if membership == Membership::Partial { &PARTIAL_SCENES } else { &FULL_SCENES }
 }
@@ -96,11 +93,12 @@ fn leaver(stage: &Stage) -> usize {
     stage.cluster.slots.len() / 3
 }
 
-/// Defines `SCENE` from the fields of its [`Caption`] and an `async fn`.
+/// Defines `SCENE` from the fields of its [`Caption`], its [`Precondition`] and an `async fn`.
 macro_rules! scene {
-    ($step:literal, $bound:literal s, $claim:literal, until $goal:literal, $play:path) => {
+    ($step:literal, $bound:literal s, $claim:literal, given $state:ident $(($scene:expr))?, until $goal:literal, $play:path) => {
         pub(super) const SCENE: super::Scene = super::Scene {
             caption: super::Caption { step: $step, claim: $claim, goal: $goal, bound: std::time::Duration::from_secs($bound) },
+            precondition: super::Precondition::$state $(($scene))?,
             play: |stage| Box::pin($play(stage)),
         };
     };

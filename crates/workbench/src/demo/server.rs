@@ -1,32 +1,55 @@
-//! The demo's web server: the observer's page, plus routes that inject faults.
+//! The demo's web server: the observer's page, plus routes that inject faults and play scenes.
 
-use super::command::{Command, CommandRequest};
+use super::cluster::Cluster;
+use super::command::{Action, Command, Request};
+use super::copies::copies;
+use super::player::StartSignals;
+use super::scenes::Scene;
 use anyhow::{Context, Result};
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
+use axum::middleware::map_request_with_state;
 use axum::routing::{get, post};
-use bruit_api::demo::{Done, Loss, NodeRequest, Partition, SceneResult};
+use bruit_api::demo::{Done, Loss, NodeRequest, Partition, SceneRequest, SceneResult};
 use bruit_api::membership::Left;
 use bruit_http::{Body, JsonResult, Problem, ProblemCode, Query, Routes, Server, body_json, router};
 use bruit_observer::Observer;
 use serde::Deserialize;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot};
 
 /// The state that request handlers share.
 #[derive(Clone)]
 pub(crate) struct AppState {
     pub(super) observer: Observer,
-    pub(super) commands: mpsc::Sender<CommandRequest>,
+    scenes: &'static [Scene],
+    commands: mpsc::Sender<Request>,
+    signals: Arc<StartSignals>,
+}
+
+impl AppState {
+    pub(super) fn new(cluster: &Cluster, commands: mpsc::Sender<Request>, signals: Arc<StartSignals>) -> AppState {
+        AppState { observer: cluster.observer.clone(), scenes: super::scenes::of(cluster.membership), commands, signals }
+    }
 }
 
 /// Starts serving the page at `at`. Returns the server and its bound address.
 pub(super) async fn serve(at: &str, state: AppState) -> Result<(Server, SocketAddr)> {
-    let router = state.observer.router().merge(router(routes(), state));
+    let detector = map_request_with_state(Arc::clone(&state.signals), detect_page);
+    let router = state.observer.router().merge(router(routes(), state)).layer(detector);
     Server::at(at, bruit_daemon::refuse_undeclared_parameters(router))
         .await
         .with_context(|| format!("cannot serve the page at {at}"))
+}
+
+/// Signals that the page is open. One that was left open since an earlier run only reconnects to the stream.
+async fn detect_page(State(signals): State<Arc<StartSignals>>, request: axum::extract::Request) -> axum::extract::Request {
+    if matches!(request.uri().path(), "/" | "/v1/stream") {
+        signals.page_opened.notify_one();
+    }
+    request
 }
 
 /// Returns the routes that exist only in the demo.
@@ -40,17 +63,19 @@ fn routes() -> Routes<AppState> {
         ("POST", "/v1/demo/cut", post(cut)),
         ("POST", "/v1/demo/heal", post(heal)),
         ("POST", "/v1/demo/loss", post(loss)),
+        ("POST", "/v1/demo/play", post(play)),
+        ("GET", "/v1/demo/copies", get(copies)),
         ("GET", "/v1/scenes", get(scenes)),
     ]
 }
 
-/// Submits a command to the cluster and waits for its result.
-async fn submit(state: &AppState, command: Command) -> JsonResult<Done> {
+/// Submits an action to the player and waits for its result.
+async fn submit(state: &AppState, action: impl Into<Action>) -> JsonResult<Done> {
     let stopped = || Problem::new(StatusCode::SERVICE_UNAVAILABLE, ProblemCode::Stopped, "the demo has stopped");
     let (reply, result) = oneshot::channel();
-    state.commands.send((command, reply)).await.map_err(|_| stopped())?;
+    state.commands.send(Request { action: action.into(), reply }).await.map_err(|_| stopped())?;
     match result.await.map_err(|_| stopped())? {
-        Ok(()) => Ok(Json(Done { done: true })),
+        Ok(detail) => Ok(Json(Done { done: true, detail })),
         Err(why) => Err(Problem::new(StatusCode::CONFLICT, ProblemCode::NotRunning, format!("{why:#}"))),
     }
 }
@@ -81,6 +106,15 @@ async fn heal(State(state): State<AppState>) -> JsonResult<Done> {
 async fn loss(State(state): State<AppState>, body: Body) -> JsonResult<Done> {
     let Loss { percent } = body_json(&body)?;
     submit(&state, Command::Loss(percent)).await
+}
+
+async fn play(State(state): State<AppState>, body: Body) -> JsonResult<Done> {
+    let SceneRequest { step } = body_json(&body)?;
+    let names: Vec<&str> = state.scenes.iter().map(|scene| scene.caption.step).collect();
+    let Some(index) = names.iter().position(|name| *name == step) else {
+        return Err(Problem::bad_request(format!("unknown scene {step:?}: use one of {}", names.join(", "))));
+    };
+    submit(&state, Action::Play(index)).await
 }
 
 /// Returns the results of the scenes played so far, in order.

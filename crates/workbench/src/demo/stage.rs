@@ -35,6 +35,10 @@ impl Outcome {
 pub(super) struct CurrentScene {
     /// `None` once the scenes have ended.
     pub(super) caption: Option<Caption>,
+    /// Whether the demo is waiting for the user to start the scenes.
+    pub(super) is_waiting: bool,
+    /// What the demo is doing to prepare the cluster, until the scene begins.
+    pub(super) preparation: Option<String>,
     /// The scene's live details.
     pub(super) lines: Vec<String>,
 }
@@ -44,6 +48,8 @@ pub(super) struct Stage {
     pub(super) cluster: Cluster,
     /// The members that were reported as suspect (with the accuser) or dead (with `None`) since this list was last cleared.
     pub(super) accused: Vec<(String, Option<PeerId>)>,
+    /// How often the scene `cut` has been played. It writes new values each time.
+    pub(super) cuts: u64,
     now: watch::Sender<CurrentScene>,
     /// The start of the current scene. `bound` is its time limit, and `took` its duration once it has reached its goal.
     start: Instant,
@@ -58,23 +64,49 @@ pub(super) type Views = Vec<Option<View>>;
 
 impl Stage {
     pub(super) fn new(cluster: Cluster, now: watch::Sender<CurrentScene>) -> Stage {
-        Stage { cluster, accused: Vec::new(), now, start: Instant::now(), bound: Duration::ZERO, took: None, sent: 0 }
+        Stage { cluster, accused: Vec::new(), cuts: 0, now, start: Instant::now(), bound: Duration::ZERO, took: None, sent: 0 }
     }
 
     /// Begins a scene and starts its timer.
     pub(super) fn begin(&mut self, caption: Caption) {
-        let Caption { step, claim, goal, bound } = caption;
-        (self.start, self.bound, self.took) = (Instant::now(), bound, None);
+        self.start_timer(caption.bound);
+        self.set_caption(caption, None);
+    }
+
+    /// Shows a scene's caption, together with what the demo does before the scene begins.
+    pub(super) fn begin_preparation(&mut self, caption: Caption, preparation: String) {
+        self.start_timer(caption.bound);
+        self.set_caption(caption, Some(preparation));
+    }
+
+    /// Starts a measurement with this time limit.
+    pub(super) fn start_timer(&mut self, bound: Duration) {
+        self.start = Instant::now();
+        self.bound = bound;
+        self.took = None;
         self.sent = self.cluster.bytes();
+        self.collect_suspicions();
         self.accused.clear();
-        self.now.send_replace(CurrentScene { caption: Some(caption), lines: Vec::new() });
-        let bound = bound.as_millis() as u64;
+    }
+
+    fn set_caption(&self, caption: Caption, preparation: Option<String>) {
+        self.now.send_replace(CurrentScene {
+            caption: Some(caption),
+            preparation: preparation.clone(),
+            ..CurrentScene::default()
+        });
         self.cluster.observer.set_caption(Some(SceneCaption {
-            step: step.into(),
-            claim: claim.into(),
-            goal: goal.into(),
-            bound,
+            step: caption.step.into(),
+            claim: caption.claim.into(),
+            goal: caption.goal.into(),
+            bound: caption.bound.as_millis() as u64,
+            preparation,
         }));
+    }
+
+    /// Shows or hides the prompt to start the scenes.
+    pub(super) fn set_waiting(&self, is_waiting: bool) {
+        self.now.send_modify(|now| now.is_waiting = is_waiting);
     }
 
     /// Ends the current scene, and records and returns its result. The caption remains until the next scene begins.
@@ -97,8 +129,9 @@ impl Stage {
 
     /// Removes the caption, because the demo is now interactive.
     pub(super) fn end_scenes(&self) {
-        self.now.send_replace(CurrentScene::default());
-        self.cluster.observer.set_caption(None);
+        if self.now.send_replace(CurrentScene::default()).caption.is_some() {
+            self.cluster.observer.set_caption(None);
+        }
     }
 
     /// Shows these lines below the scene's caption.

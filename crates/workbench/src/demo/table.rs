@@ -1,7 +1,8 @@
 //! The demo's terminal UI: each node's status as the others see it, the current scene, and keys that inject faults.
 
-use super::command::{Command, CommandRequest};
+use super::command::{Command, Request};
 use super::faults::Direction;
+use super::player::StartSignals;
 use super::stage::CurrentScene;
 use super::status_counts::StatusCounts;
 use super::text;
@@ -16,6 +17,7 @@ use ratatui::widgets::{Block, Paragraph};
 use ratatui::{DefaultTerminal, Frame};
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, MissedTickBehavior, interval};
@@ -25,16 +27,26 @@ const MAX_LOG_LINES: usize = 100;
 const MAX_PENDING_KEYS: usize = 16;
 /// The width of a node's cell, in characters.
 const CELL_WIDTH: u16 = 26;
-/// The maximum number of nodes that one log line lists by name.
-const MAX_LISTED_NODES: usize = 6;
 /// The minimum number of lines in the scene's box. Most scenes fit in it, so that the log below does not move.
 const MIN_SCENE_LINES: usize = 6;
 const HELP: &str = "←↑↓→  k kill  r restart  p pause  c partition  h heal  l leave  e event  q quit";
+const WAITING_HELP: &str = "Enter start  q quit";
+
+/// What connects the terminal UI to the rest of the demo.
+pub(super) struct Inputs {
+    pub(super) observer: Observer,
+    pub(super) now: watch::Receiver<CurrentScene>,
+    pub(super) commands: mpsc::Sender<Request>,
+    pub(super) signals: Arc<StartSignals>,
+    /// The address of the web page.
+    pub(super) page: SocketAddr,
+}
 
 pub(super) struct Table {
     observer: Observer,
     now: watch::Receiver<CurrentScene>,
-    commands: mpsc::Sender<CommandRequest>,
+    commands: mpsc::Sender<Request>,
+    signals: Arc<StartSignals>,
     page: SocketAddr,
     nodes: Vec<(Watched, StatusCounts)>,
     /// The results of the scenes played so far. All of them have been logged.
@@ -45,21 +57,17 @@ pub(super) struct Table {
     columns: usize,
     start: Instant,
     events: u32,
-    /// The results of submitted commands. Failures are logged when they arrive.
-    pending: Vec<oneshot::Receiver<Result<()>>>,
+    /// The results of submitted commands, which are logged when they arrive.
+    pending: Vec<oneshot::Receiver<Result<String>>>,
 }
 
 impl Table {
-    pub(super) fn new(
-        observer: Observer,
-        now: watch::Receiver<CurrentScene>,
-        commands: mpsc::Sender<CommandRequest>,
-        page: SocketAddr,
-    ) -> Table {
+    pub(super) fn new(Inputs { observer, now, commands, signals, page }: Inputs) -> Table {
         Table {
             observer,
             now,
             commands,
+            signals,
             page,
             nodes: Vec::new(),
             scenes: Vec::new(),
@@ -93,15 +101,18 @@ impl Table {
         draw.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
-                key = keys.recv() => match key {
-                    None | Some(KeyCode::Char('q') | KeyCode::Esc) => return Ok(()),
-                    Some(key) => self.handle_key(key).await,
-                },
-                _ = draw.tick() => {
-                    self.refresh().await;
-                    terminal.draw(|frame| self.draw(frame))?;
-                }
-            }
+                            key = keys.recv() => match key {
+                                None | Some(KeyCode::Char('q') | KeyCode::Esc) => return Ok(()),
+                                Some(KeyCode::Enter) => self.signals.enter_pressed.notify_one(),
+            // Keys that were typed during the build must not inject faults, which would cancel the scenes.
+            Some(_) if self.now.borrow().is_waiting => {}
+            Some(key) => self.handle_key(key).await,
+                            },
+                            _ = draw.tick() => {
+                                self.refresh().await;
+                                terminal.draw(|frame| self.draw(frame))?;
+                            }
+                        }
         }
     }
 
@@ -123,11 +134,14 @@ impl Table {
             KeyCode::Char('e') => return self.event(&name).await,
             _ => return,
         };
-        self.log_line(command.to_string());
+        // Only a leave takes long enough to need a message before its result.
+        if let Command::Leave(name) = &command {
+            self.log_line(format!("asking {name} to leave"));
+        }
         let (reply, result) = oneshot::channel();
-        // If the queue is full, earlier commands are still running, and this one is dropped.
-        if self.commands.try_send((command, reply)).is_ok() {
-            self.pending.push(result);
+        match self.commands.try_send(Request { action: command.into(), reply }) {
+            Ok(()) => self.pending.push(result),
+            Err(_) => self.log_line("the key was ignored, because earlier commands are still running".into()),
         }
     }
 
@@ -140,12 +154,17 @@ impl Table {
         };
         self.log_line(match sent {
             Ok(_) => format!("{name} sent {event}"),
-            Err(why) => why,
+            Err(why) => format!("cannot send an event: {why}"),
         });
     }
 
-    /// Fetches every node's view, and logs status changes, finished scenes and failed commands.
+    /// Fetches every node's view, and logs the results of commands, status changes and finished scenes.
     async fn refresh(&mut self) {
+        let results: Vec<_> = self.pending.iter_mut().filter_map(|result| result.try_recv().ok()).collect();
+        self.pending.retain(|result| !result.is_terminated());
+        for result in results {
+            self.log_line(result.unwrap_or_else(|error| format!("{error:#}")));
+        }
         let watched = self.observer.watched_nodes();
         let views = self.observer.views(&watched).await;
         let (mut nodes, mut changed) = (Vec::new(), BTreeMap::<String, Vec<String>>::new());
@@ -159,19 +178,14 @@ impl Table {
         }
         self.nodes = nodes;
         for (seen, names) in changed {
-            let more = names.len().saturating_sub(MAX_LISTED_NODES);
-            let more = if more > 0 { format!(" and {more} more") } else { String::new() };
-            self.log_line(format!("{}{more}: {seen}", names[..names.len().min(MAX_LISTED_NODES)].join(", ")));
+            self.log_line(format!("{}: {seen}", text::names(&names)));
         }
         let scenes = self.observer.scenes();
-        for scene in scenes.iter().skip(self.scenes.len()) {
+        let logged = std::mem::take(&mut self.scenes);
+        for scene in scenes.iter().filter(|scene| !logged.contains(scene)) {
             self.log_line(format!("{} {}, {}: {}", scene.step, text::verdict(scene), text::timing(scene), scene.seen));
         }
         self.scenes = scenes;
-        let failed: Vec<String> =
-            self.pending.iter_mut().filter_map(|x| x.try_recv().ok()?.err()).map(|e| format!("{e:#}")).collect();
-        failed.into_iter().for_each(|why| self.log_line(why));
-        self.pending.retain(|x| !x.is_terminated());
     }
 
     fn log_line(&mut self, line: String) {
@@ -191,7 +205,7 @@ impl Table {
         self.draw_nodes(frame, top);
         frame.render_widget(Paragraph::new(lines).block(Block::bordered().title(format!(" {title} "))), scene);
         self.draw_log(frame, log);
-        frame.render_widget(Line::from(HELP), bottom);
+        frame.render_widget(Line::from(if self.now.borrow().is_waiting { WAITING_HELP } else { HELP }), bottom);
     }
 
     fn draw_nodes(&self, frame: &mut Frame<'_>, area: Rect) {
@@ -205,13 +219,22 @@ impl Table {
     fn scene(&self, width: usize) -> (&'static str, Vec<Line<'static>>) {
         let styled = |line: &str, style: Style| text::wrap(line, width).into_iter().map(move |part| Line::styled(part, style));
         let plain = |lines: Vec<String>| lines.iter().flat_map(|line| styled(line, Style::new())).collect::<Vec<_>>();
-        let CurrentScene { caption, lines: details } = self.now.borrow().clone();
+        let CurrentScene { caption, is_waiting, preparation, lines: details } = self.now.borrow().clone();
+        let bold = Style::new().add_modifier(Modifier::BOLD);
+        if is_waiting {
+            let offer = format!("Open http://{}/ to watch the demo in a browser.", self.page);
+            let rest = ["The scenes start when the page opens.", "To watch them here instead, press Enter."];
+            return ("ready", styled(&offer, bold).chain(plain(rest.map(String::from).into())).collect());
+        }
         let Some(caption) = caption else { return ("interactive", plain(self.selected_node())) };
         let progress = match self.scenes.last().filter(|result| result.step == caption.step) {
             Some(result) => vec![format!("{}, {}", text::verdict(result), text::timing(result)), result.seen.clone()],
-            None => vec![format!("waiting {}", text::goal(caption.goal, caption.bound.as_millis() as u64))],
+            None => vec![match preparation {
+                Some(preparation) => format!("preparing: {preparation}"),
+                None => format!("waiting {}", text::goal(caption.goal, caption.bound.as_millis() as u64)),
+            }],
         };
-        let claim = styled(caption.claim, Style::new().add_modifier(Modifier::BOLD));
+        let claim = styled(caption.claim, bold);
         (caption.step, claim.chain(plain(progress)).chain(plain(details)).collect())
     }
 

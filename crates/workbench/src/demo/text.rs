@@ -2,6 +2,17 @@
 
 use bruit_api::demo::SceneResult;
 
+/// The maximum number of nodes that one message lists by name.
+const MAX_LISTED_NODES: usize = 6;
+
+/// Lists the first few names, and counts the rest.
+pub(super) fn names(names: &[String]) -> String {
+    match names.split_at_checked(MAX_LISTED_NODES) {
+        Some((listed, rest)) if !rest.is_empty() => format!("{} and {} more", listed.join(", "), rest.len()),
+        _ => names.join(", "),
+    }
+}
+
 /// Formats milliseconds with the precision and rounding of the page, so that both show the same figure.
 pub(super) fn duration(ms: f64) -> String {
     match ms {

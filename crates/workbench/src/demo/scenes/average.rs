@@ -5,6 +5,7 @@ use bruit::Node;
 scene!(
     "average", 5 s,
     "each node publishes its load, and every node learns the cluster average",
+    given Healthy,
     until "every node has the new average",
     play
 );

@@ -8,21 +8,27 @@ use tokio::time::sleep;
 scene!(
     "cut", 15 s,
     "in a partition, each half keeps running and declares the other dead; then both write the same key",
+    given Healthy,
     until "each half has declared the other dead and has its own write",
     play
 );
 
 /// The shared key that both sides write.
 pub(super) const KEY: (&str, &str) = ("bucket", "photos");
-/// The earlier and the later value, one for each side.
-pub(super) const VALUES: [&str; 2] = ["n_val=2", "n_val=3"];
 /// The delay between the two writes. Hybrid clocks have millisecond resolution, so this orders them.
 const WRITE_GAP: Duration = Duration::from_millis(20);
 
+/// Returns the earlier and the later value, one for each side. No node has them from an earlier partition.
+pub(super) fn written_values(stage: &Stage) -> [String; 2] {
+    [0, 1].map(|side| format!("n_val={}", 2 * stage.cuts + side))
+}
+
 async fn play(stage: &mut Stage) -> Result<Outcome> {
+    stage.cuts += 1;
+    let written = written_values(stage);
     let n = stage.cluster.slots.len();
     let half = n / 2;
-    stage.cluster.cut((half..n).collect(), Direction::Both).await?;
+    stage.cluster.cut((half..n).collect(), Direction::Both).await;
     let ids: Vec<PeerId> = stage.cluster.slots.iter().map(|slot| PeerId::named(&slot.name)).collect();
     let mut outcome = stage
         .until(|stage, views| {
@@ -43,16 +49,16 @@ async fn play(stage: &mut Stage) -> Result<Outcome> {
         })
         .await;
     // The broadcast tree now spans only the writer's half. An earlier write would reach some nodes only through anti-entropy.
-    stage.cluster.node(0)?.state().set_in(KEY.0, KEY.1, VALUES[0]).await?;
+    stage.cluster.node(0)?.state().set_in(KEY.0, KEY.1, &written[0]).await?;
     sleep(WRITE_GAP).await;
-    stage.cluster.node(n - 1)?.state().set_in(KEY.0, KEY.1, VALUES[1]).await?;
+    stage.cluster.node(n - 1)?.state().set_in(KEY.0, KEY.1, &written[1]).await?;
     let mut values = stage.values(KEY).await;
-    while values != VALUES && stage.has_time_left() {
+    while values != written && stage.has_time_left() {
         sleep(POLL_INTERVAL).await;
         values = stage.values(KEY).await;
     }
     stage.done();
-    outcome.done &= values == VALUES;
+    outcome.done &= values == written;
     outcome.seen = format!("{}; {}/{} is {}", outcome.seen, KEY.0, KEY.1, values.join(" and "));
     Ok(outcome)
 }

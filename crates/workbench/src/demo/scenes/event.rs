@@ -5,6 +5,7 @@ use std::time::Duration;
 scene!(
     "event", 2 s,
     "an event spreads as a rumor: each node goes from susceptible to infective to removed",
+    given Healthy,
     until "every node has stopped forwarding the event",
     play
 );

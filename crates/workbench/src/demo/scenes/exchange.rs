@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 scene!(
     "exchange", 2 s,
     "SYN carries digests, ACK returns newer state and requests, ACK2 delivers the requested state",
+    given Healthy,
     until "n1 has completed an exchange",
     play
 );

@@ -4,6 +4,7 @@ use crate::demo::neighbours::Neighbours;
 scene!(
     "halve", 15 s,
     "half of the nodes are killed at once; the survivors find new neighbours and stay connected",
+    given Healthy,
     until "the survivors are connected",
     play
 );

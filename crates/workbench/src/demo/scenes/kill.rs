@@ -6,6 +6,7 @@ use std::time::Duration;
 scene!(
     "kill", 12 s,
     "a killed node is suspected by several peers and declared dead; its phi also rises above 8",
+    given Healthy,
     until "the node is dead in every view and its phi has reached 8",
     play
 );

@@ -3,6 +3,7 @@ use super::{Outcome, Result, Stage, leaver, scene};
 scene!(
     "leave", 2 s,
     "a node that leaves gracefully is marked as left and never suspected",
+    given Healthy,
     until "every view has the node as left",
     play
 );
@@ -10,7 +11,7 @@ scene!(
 async fn play(stage: &mut Stage) -> Result<Outcome> {
     let leaver = leaver(stage);
     stage.wait_until_quiet().await;
-    stage.cluster.leave(leaver).await?;
+    stage.cluster.leave(leaver)?.wait().await?;
     Ok(stage
         .until(move |stage, views| {
             let (done, seen) = stage.all_see(views, leaver, |seen| seen.left);

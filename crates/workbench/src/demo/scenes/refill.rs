@@ -4,6 +4,7 @@ use crate::demo::neighbours::Neighbours;
 scene!(
     "refill", 10 s,
     "the killed nodes restart and rejoin through three other nodes",
+    given After(&super::halve::SCENE),
     until "the overlay connects all nodes",
     play
 );

@@ -4,6 +4,7 @@ use bruit::PeerId;
 scene!(
     "restart", 4 s,
     "the node restarts and is alive again everywhere, with a higher generation",
+    given After(&super::kill::SCENE),
     until "every node has the new generation",
     play
 );

@@ -6,6 +6,7 @@ use tokio::time::sleep;
 scene!(
     "resume", 5 s,
     "the node resumes and refutes its death, without suspecting others because of its own pause",
+    given After(&super::pause::SCENE),
     until "every node is alive in every view",
     play
 );
