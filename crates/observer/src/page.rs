@@ -11,7 +11,7 @@ const FILES: Files = files![
     "inside.js" "layout.js" "legend.js" "links.js" "main.js" "meter.js" "moment.js" "notation.js" "panel.js" "plot.js" "ring.js"
     "scenes.js" "series.js" "style.css" "summary.js" "theme.js" "timeline.js" "traffic.js" "tree.js" "types.js" "views.css"
     "words.js" "world.js"
-    "connection.js" "route.js" "signin.js" "stream.js" "token.js"
+    "connection.js" "notice.js" "route.js" "signin.js" "stream.js" "token.js" "write.js"
     "dashboard/dashboard.css" "dashboard/dashboard.js" "dashboard/editor.js" "dashboard/entry.js" "dashboard/format.js"
     "dashboard/health.js" "dashboard/member.js" "dashboard/members.js" "dashboard/patch.js" "dashboard/resource.js"
     "dashboard/services.js" "dashboard/store.js" "dashboard/types.js" "dashboard/value.js" "dashboard/widgets.js"

@@ -113,6 +113,12 @@ fn demo_scenes_are_explained() {
 
 #[test]
 #[ignore = "needs a browser"]
+fn demo_controls_have_visible_results() {
+    run_js_tests("controls.mjs");
+}
+
+#[test]
+#[ignore = "needs a browser"]
 fn event_coverage_is_limited_to_observed_nodes() {
     run_js_tests("reach.mjs");
 }

@@ -1,9 +1,10 @@
 // The fault injection buttons for one node of the demo, each with the equivalent command for a real agent.
 
-import { ask } from "./ask.js";
 import * as commands from "./commands.js";
 import { h, say } from "./dom.js";
+import { execute } from "./notice.js";
 
+/** @import {Command} from "./notice.js" */
 /** @import {Node} from "./types.js" */
 /** @import {World} from "./world.js" */
 
@@ -17,13 +18,10 @@ import { h, say } from "./dom.js";
  */
 export function actions(node, world, { onAction = () => {}, partitions = false } = {}) {
   const code = h("code", { class: "command", tabindex: 0, "aria-label": "Equivalent command" });
-  const problem = h("p", { class: "problem", role: "alert", hidden: true });
-  const perform = async (/** @type {string} */ path, /** @type {unknown} */ body) => {
+  const perform = (/** @type {Command} */ command, /** @type {unknown} */ body) => {
     world.showPresent();
     onAction();
-    const error = await ask("POST", `/v1/demo/${path}`, body);
-    problem.hidden = error === "";
-    say(problem, error);
+    execute(command, body);
   };
   const target = { node: node.name };
   const seed = [...world.moment.nodes.values()].find((other) => other.name !== node.name)?.address ?? "";
@@ -48,5 +46,5 @@ export function actions(node, world, { onAction = () => {}, partitions = false }
     );
   });
   say(code, applicable[0][2]);
-  return [h("div", { class: "row" }, ...buttons), code, problem];
+  return [h("div", { class: "row" }, ...buttons), code];
 }

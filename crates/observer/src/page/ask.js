@@ -26,15 +26,3 @@ export async function request(path, { method = "GET", body, signal } = {}) {
     return { data: null, problem: { code: NO_RESPONSE, detail: "the server is not responding" } };
   }
 }
-
-/**
- * Sends a request that changes something.
- * @param {"POST" | "PUT"} method
- * @param {string} path
- * @param {unknown} body
- * @returns {Promise<string>} The reason that it failed, or an empty string.
- */
-export async function ask(method, path, body) {
-  const { problem } = await request(path, { method, body });
-  return problem?.detail ?? "";
-}

@@ -9,6 +9,7 @@ import { drawLinks } from "./links.js";
 import { drawPackets, FLIGHT_MS } from "./traffic.js";
 import { arrived, drawTree, GROWTH_MS } from "./tree.js";
 import { alike } from "./words.js";
+import { copyAt } from "./write.js";
 
 /** @import {Layout} from "./layout.js" */
 /** @import {Layer, World} from "./world.js" */
@@ -22,6 +23,7 @@ const LAYERS = [
   ["status", "Status"],
   ["event", "Event path"],
   ["average", "Average load"],
+  ["write", "Written key"],
 ];
 
 const reducedMotion = window.matchMedia("(prefers-reduced-motion: reduce)");
@@ -77,6 +79,7 @@ export class Cluster {
     for (const { layer, button } of this.#layers) {
       set(button, "aria-pressed", String(this.#world.shows(layer)));
       button.disabled = layer === "event" && !this.#world.rumor;
+      button.hidden = layer === "write" && !this.#world.latest.write;
     }
     const { width, height } = this.#size;
     const layoutKey = `${width} ${height} ${this.#byZone} ${names.join(" ")}`;
@@ -89,6 +92,7 @@ export class Cluster {
       const gauge = has(this.#world, node.name);
       const labelled = this.#layout.labels || selected === node.name;
       glyph?.number(gauge, isTrue(gauge?.average ?? null, average), labelled);
+      glyph?.showCopy(copyAt(this.#world, node.name), labelled);
       glyph?.show(node, this.#world.seen(node.name), infected.get(node.name), {
         selected: selected === node.name,
         picked: picked.has(node.name),

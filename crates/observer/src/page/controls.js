@@ -1,9 +1,10 @@
 // The demo's controls, each with the equivalent command for real agents.
 
 import { actions } from "./actions.js";
-import { ask } from "./ask.js";
 import * as commands from "./commands.js";
 import { byId, h, say, set } from "./dom.js";
+import { attempt, execute, notify } from "./notice.js";
+import { fullKey } from "./write.js";
 
 /** @import {Way} from "./commands.js" */
 /** @import {World} from "./world.js" */
@@ -32,7 +33,6 @@ export class Controls {
   #commands = { event: commandBox(), state: commandBox(), cut: commandBox(), loss: commandBox() };
   #healButton = button("Heal all", () => this.#heal());
   #writeForm;
-  #problem = h("p", { class: "problem", role: "alert", hidden: true });
   #namesKey = "";
 
   /** @param {World} world */
@@ -62,8 +62,8 @@ export class Controls {
     const slider = h("div", { class: "row" }, labelled("Packet loss", this.#loss), this.#lossOutput);
     const loss = h("form", {}, slider, this.#commands.loss);
     this.#commands.loss.title = "Makes Linux drop packets on the loopback interface. To undo it: tc qdisc del dev lo root";
-    this.#loss.addEventListener("change", () => this.#request("POST", "/v1/demo/loss", { percent: Number(this.#loss.value) }));
-    this.#card.append(h("h2", {}, "Controls"), note, this.#problem, faults, send, this.#writeForm, cut, loss);
+    this.#loss.addEventListener("change", () => this.#setLoss());
+    this.#card.append(h("h2", {}, "Controls"), note, faults, send, this.#writeForm, cut, loss);
     this.#card.addEventListener("input", () => this.#updateCommands());
   }
 
@@ -121,22 +121,35 @@ export class Controls {
   }
 
   /** @param {Event} submit */
-  #sendEvent(submit) {
+  async #sendEvent(submit) {
     submit.preventDefault();
-    this.#world.showPresent();
-    this.#world.chooseEvent(null);
-    this.#request("POST", `/v1/events?at=${encodeURIComponent(this.#node.value)}`, {
-      name: this.#event.value,
-      payload: this.#payload.value,
-    });
+    this.#world.clearResult();
+    const at = this.#node.value;
+    const body = { name: this.#event.value, payload: this.#payload.value };
+    const sent = await attempt("send the event", { path: `/v1/events?at=${encodeURIComponent(at)}`, body });
+    if (!sent) return;
+    this.#world.onEventSent(sent.id);
+    notify(`${at} sent the event ${sent.name}${this.#partitionNote(at)}`);
   }
 
   /** @param {Event} submit */
-  #writeKey(submit) {
+  async #writeKey(submit) {
     submit.preventDefault();
-    const [key, namespace] = this.#key.value.split("/", 2).map(encodeURIComponent).reverse();
-    const path = namespace ? `namespaces/${namespace}/${key}` : `keys/${key}`;
-    this.#request("PUT", `/v1/state/${path}?at=${encodeURIComponent(this.#node.value)}`, { value: this.#value.value });
+    this.#world.clearResult();
+    const at = this.#node.value;
+    const [first, ...rest] = this.#key.value.split("/").map(encodeURIComponent);
+    const key = rest.length > 0 ? `namespaces/${first}/${rest.join("%2F")}` : `keys/${first}`;
+    const path = `/v1/state/${key}?at=${encodeURIComponent(at)}`;
+    const written = await attempt("write the key", { method: "PUT", path, body: { value: this.#value.value } });
+    if (!written) return;
+    this.#world.onWrite({ written });
+    this.#world.chooseLayer("write");
+    notify(`${at} wrote the key ${fullKey(written)}${this.#partitionNote(at)}`);
+  }
+
+  /** @param {string} name */
+  #partitionNote(name) {
+    return this.#world.latest.nodes.get(name)?.runs === "cut" ? " inside a partition" : "";
   }
 
   /** @param {Event} submit */
@@ -144,20 +157,19 @@ export class Controls {
     submit.preventDefault();
     const nodes = this.#targets().map(({ name }) => name);
     this.#world.showPresent();
-    if (nodes.length > 0) this.#request("POST", "/v1/demo/cut", { nodes, way: this.#direction.value });
+    execute("cut", { nodes, way: this.#direction.value });
   }
 
   #heal() {
     this.#world.picked.clear();
     this.#world.revision += 1;
-    this.#request("POST", "/v1/demo/heal", {});
+    this.#world.clock.goLive();
+    execute("heal", {});
   }
 
-  /** @param {"POST" | "PUT"} method @param {string} path @param {unknown} body */
-  async #request(method, path, body) {
-    const problem = await ask(method, path, body);
-    this.#problem.hidden = problem === "";
-    say(this.#problem, problem);
+  #setLoss() {
+    this.#world.clock.goLive();
+    execute("loss", { percent: Number(this.#loss.value) });
   }
 }
 

@@ -116,10 +116,13 @@ export class Events {
   }
 }
 
-/** Returns the nodes that are neither stopped nor considered dead or left. @param {World} world */
+/**
+ * Returns the running nodes. The demo knows them, even in a partition. An agent excludes the members that are dead or have left.
+ * @param {World} world
+ */
 const running = (world) =>
   [...world.moment.nodes.values()].filter(
-    ({ name, runs }) => runs !== "stopped" && !["dead", "left"].includes(world.seen(name).shown),
+    ({ name, runs, watched }) => (world.demo && watched ? runs !== "stopped" : !["dead", "left"].includes(world.seen(name).shown)),
   );
 
 /**

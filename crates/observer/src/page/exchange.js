@@ -1,8 +1,8 @@
 // The exchange view: the SYN, ACK and ACK2 of one captured exchange, as three cards.
 
+import { request } from "./ask.js";
 import { byId, h, say, set } from "./dom.js";
 import { differing, read } from "./notation.js";
-import { fetchWithToken } from "./token.js";
 import { bytes, clockTime } from "./words.js";
 
 /** @import {Line} from "./notation.js" */
@@ -79,10 +79,10 @@ export class ExchangeView {
   /** Fetches and shows the latest exchange that the selected node initiated. */
   async #loadLatest() {
     const at = this.#node.value;
-    const response = await fetchWithToken(`/v1/trace?at=${encodeURIComponent(at)}`).catch(() => null);
-    const trace = response?.ok ? await response.json() : null;
-    this.#problem.hidden = trace !== null;
-    say(this.#problem, trace ? "" : `${at} has not initiated an exchange yet: its state has always matched its peers'.`);
+    const { data: trace, problem } = await request(`/v1/trace?at=${encodeURIComponent(at)}`);
+    const none = `${at} has not initiated an exchange yet: its state has always matched its peers'.`;
+    this.#problem.hidden = !problem;
+    if (problem) say(this.#problem, problem.code === "no-exchange" ? none : `Cannot show an exchange: ${problem.detail}.`);
     if (trace) this.#display({ at_ms: NaN, ...trace, at });
   }
 

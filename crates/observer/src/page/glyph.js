@@ -5,7 +5,7 @@ import { STATUSES } from "./consensus.js";
 import { figure } from "./words.js";
 
 /** @import {Seen} from "./consensus.js" */
-/** @import {Has, Infection, Node, Spot} from "./types.js" */
+/** @import {Has, Infection, KeyCopy, Node, Spot} from "./types.js" */
 
 /** The SVG path for each status, within a circle of radius 1. */
 const SHAPES = {
@@ -26,6 +26,8 @@ const BADGES = {
 
 /** The distance between the baselines of a name and of the value below it, in pixels. */
 const LINE_HEIGHT = 13;
+/** The number of characters of a written value that fit beside a node. */
+const MAX_VALUE_LENGTH = 6;
 
 export class Glyph {
   #halo = s("circle", { class: "halo" });
@@ -34,6 +36,10 @@ export class Glyph {
   #label = s("text", { class: "label", "aria-hidden": "true" });
   #own = s("text", { class: "own" });
   #average = s("text", {});
+  #copy = s("text", {});
+  #copyHalo = s("circle", { class: "halo" });
+  /** The node's copy of the written key, as text for the accessible name. */
+  #copyText = "";
   /** How far the name moves up to make room for the value, in pixels. */
   #labelShift = 0;
   /** The gauge and the average, as text for the accessible name. */
@@ -42,12 +48,12 @@ export class Glyph {
   #shares = STATUSES.map((status) => s("circle", { class: `share ${status}`, pathLength: 100 }));
   #hit = s("circle", { class: "hit" });
   element = s("g", { class: "node", tabindex: 0, role: "button" });
-  /** The gauge and the average. They are outside `element`, whose accessible name already includes them. */
-  numbers = s("g", {}, this.#own, this.#average);
+  /** The gauge, the average and the written value. They are outside `element`, whose accessible name already includes them. */
+  numbers = s("g", {}, this.#own, this.#average, this.#copy);
 
   /** @param {string} name */
   constructor(name) {
-    this.element.append(this.#halo, this.#track, ...this.#shares, this.#hit, this.#shape, this.#badge, this.#label);
+    this.element.append(this.#halo, this.#copyHalo, this.#track, ...this.#shares, this.#hit, this.#shape, this.#badge, this.#label);
     set(this.element, "data-node", name);
   }
 
@@ -64,7 +70,7 @@ export class Glyph {
       set(circle, "r", ring.toFixed(1));
       set(circle, "stroke-width", Math.max(1.6, radius * 0.17).toFixed(1));
     }
-    set(this.#halo, "r", (radius * 1.55).toFixed(1));
+    for (const halo of [this.#halo, this.#copyHalo]) set(halo, "r", (radius * 1.55).toFixed(1));
     set(this.#hit, "r", Math.max(11, radius * 1.85).toFixed(1));
     set(this.#shape, "transform", `scale(${radius.toFixed(1)})`);
     set(this.#badge, "transform", `translate(${(radius * 1.05).toFixed(1)} ${(-radius * 1.05).toFixed(1)})`);
@@ -79,6 +85,20 @@ export class Glyph {
     position(this.#label, 1, 0);
     position(this.#own, 1, LINE_HEIGHT - this.#labelShift);
     position(this.#average, -1, 0);
+    position(this.#copy, -1, 0);
+  }
+
+  /**
+   * @param {KeyCopy | null} copy The node's copy of the written key, if that is shown.
+   * @param {boolean} visible Whether there is room to draw the value.
+   */
+  showCopy(copy, visible) {
+    const characters = [...(copy?.value ?? "")];
+    if (characters.length > MAX_VALUE_LENGTH) characters.splice(MAX_VALUE_LENGTH - 1, Infinity, "…");
+    say(this.#copy, visible ? characters.join("") : "");
+    set(this.#copy, "class", copy?.isCurrent ? "written" : null);
+    set(this.#copyHalo, "class", copy?.isCurrent ? "halo written" : "halo");
+    this.#copyText = copy ? `has ${copy.isCurrent ? "the written" : "another"} value, ${copy.value}` : "";
   }
 
   /**
@@ -105,7 +125,7 @@ export class Glyph {
     const marks = [selected && "selected", picked && "picked", (labelled || seen.shown !== "alive") && "labelled"];
     set(this.element, "class", ["node", seen.shown, node.runs, ...marks.filter(Boolean)].join(" "));
     set(this.element, "aria-pressed", selected ? "true" : "false");
-    set(this.element, "aria-label", [describe(node, seen, infection), this.#gaugeText].filter(Boolean).join("; "));
+    set(this.element, "aria-label", [describe(node, seen, infection), this.#gaugeText, this.#copyText].filter(Boolean).join("; "));
     set(this.element, "data-status", seen.shown);
     set(this.#shape, "d", SHAPES[seen.shown]);
     set(this.#halo, "class", `halo ${infection?.state ?? ""} ${infection && !infection.via ? "origin" : ""}`);

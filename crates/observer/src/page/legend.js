@@ -33,6 +33,7 @@ export function legend() {
     ring,
     h("p", { id: "legend-event", hidden: true }, "Arrows: which node passed the event to which."),
     h("p", { id: "legend-average", hidden: true }, average),
+    h("p", { id: "legend-write", hidden: true }, "Inside: each node's value of the key. Halo: it has the last write."),
   );
 }
 

@@ -22,6 +22,7 @@ import { bannered, summed } from "./summary.js";
 import { startTheme } from "./theme.js";
 import { Timeline } from "./timeline.js";
 import { World } from "./world.js";
+import { WrittenKey } from "./write.js";
 
 /** @typedef {{update(): void, frame?(): void}} Component `update` runs when the world has changed, `frame` in every frame. */
 
@@ -56,7 +57,15 @@ const views = {
 };
 const panel = new Panel(world, (name) => cluster.focus(name));
 /** The components that accompany each of those views. @type {Component[]} */
-const shared = [new Events(world), new Averages(world), new Controls(world), panel, new Scenes(world), new Timeline(world)];
+const shared = [
+  new Events(world),
+  new Averages(world),
+  new WrittenKey(world),
+  new Controls(world),
+  panel,
+  new Scenes(world),
+  new Timeline(world),
+];
 
 /** The name of the visible view. Empty until it is known whether the server is an agent or the demo. */
 let shown = "";

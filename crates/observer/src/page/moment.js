@@ -3,7 +3,7 @@
 // Stream items change the state only here. Views are copied on write, so copying a moment costs one entry per observer,
 // and later changes do not affect the copy.
 
-/** @import {Infection, Item, Kept, Node, Picture, Row, Rumor, Status} from "./types.js" */
+/** @import {Infection, Item, Kept, Node, Picture, Row, Rumor, Status, Write} from "./types.js" */
 
 /** The maximum number of events, which matches the server's limit. */
 const MAX_EVENTS = 64;
@@ -34,6 +34,8 @@ export class Moment {
   infections = new Map();
   /** @type {Kept[]} */
   kept = [];
+  /** @type {Write | null} The last write from the demo's controls. */
+  write = null;
 
   /** @param {Picture} picture */
   static of(picture) {
@@ -68,6 +70,7 @@ export class Moment {
     copy.events = new Map(this.events);
     copy.infections = new Map(this.infections);
     copy.kept = this.kept;
+    copy.write = this.write;
     return copy;
   }
 
@@ -94,6 +97,7 @@ export class Moment {
     else if (item.kind === "runs") this.#applyRunState(item);
     else if (item.kind === "loss") this.loss = item.percent ?? 0;
     else if (item.kind === "kept") this.kept = item.kept ?? [];
+    else if (item.kind === "write") this.write = item.write ?? null;
   }
 
   /** @param {Item} item */

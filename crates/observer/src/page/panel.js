@@ -55,11 +55,13 @@ export class Panel {
       return;
     }
     if (this.#openNode !== node.name) this.#openPanel(node.name);
-    const rendered = JSON.stringify([node, this.#world.seen(node.name), this.#world.demo]);
+    // The buttons act on the present. They are replaced only when they change, because that loses a click in progress.
+    const current = this.#world.latest.nodes.get(node.name) ?? node;
+    const rendered = JSON.stringify([current, this.#world.demo]);
     if (rendered !== this.#rendered) {
       this.#rendered = rendered;
       const options = { partitions: true, onAction: () => (this.#polledAt = performance.now()) };
-      this.#actions.replaceChildren(...(this.#world.demo ? actions(node, this.#world, options) : []));
+      this.#actions.replaceChildren(...(this.#world.demo ? actions(current, this.#world, options) : []));
     }
     this.#updateFacts();
   }

@@ -12,6 +12,7 @@ export function summed(world) {
   for (const name of world.moment.nodes.keys()) counts[world.seen(name).shown] += 1;
   const others = /** @type {const} */ (["suspect", "dead", "left", "unknown"]).filter((status) => counts[status] > 0);
   const rest = others.map((status) => `${counts[status]} ${status}`);
+  if (world.moment.loss > 0) rest.push(`${world.moment.loss} % packet loss`);
   return [count(world.moment.nodes.size, "node"), `${counts.alive} alive`, ...rest].join(" · ");
 }
 

@@ -16,8 +16,15 @@
 /** @typedef {{at: string, from: string, to: string, bytes: number, messages: string[], at_ms: number}} Packet */
 /** @typedef {{packets: number, bytes: number, sampled: number, at_ms: number}} Traffic */
 /** @typedef {{at: string, with: string, syn: string[], ack: string[], ack2: string[], bytes: number[], at_ms: number}} Exchange */
-/** @typedef {{step: string, claim: string, goal: string, bound: number}} Caption A demo scene. `bound` is in milliseconds. */
+/**
+ * A demo scene. `bound` is in milliseconds. `preparation` describes what the demo does until the scene begins.
+ * @typedef {{step: string, claim: string, goal: string, bound: number, preparation?: string}} Caption
+ */
 /** @typedef {Caption & {seen: string, done: boolean, ok: boolean, ms: number}} Scene The result of a demo scene. */
+
+/** @typedef {{node: string, namespace?: string, key: string, value: string, version: number}} StateValue */
+/** @typedef {{written: StateValue, copies?: Record<string, StateValue | null>}} Write A write, and each running node's copy. */
+/** @typedef {{value: string, isCurrent: boolean}} KeyCopy A node's value of the written key, and whether it is the new one. */
 
 /** @typedef {{own: number | null, average: number | null}} Has A node's number, and the average that it knows. */
 /** @typedef {{number: string, group: string, nodes: Record<string, Has>}} Kept An average that somebody wants to know, and whose. */
@@ -39,6 +46,7 @@
  * @property {Record<string, Infection[]>} infections
  * @property {Caption} [caption]
  * @property {Scene[]} [scenes]
+ * @property {string[]} [steps]
  */
 
 /** @typedef {{name: string, status: Status, addresses: string[], tags: Record<string, string>, incarnation: number, since_ms: number}} Member */
@@ -64,6 +72,7 @@
  * @property {Runs} [runs]
  * @property {number} [percent]
  * @property {Kept[]} [kept]
+ * @property {Write} [write] Only in the items that the page adds to its own history.
  */
 
 /** @typedef {{at_ms: number, dir: "in" | "out", peer: string, bytes: number, sealed: boolean, messages: string[]}} Decoded */

@@ -7,9 +7,15 @@ import { Moment } from "./moment.js";
 
 /** @import {Seen} from "./consensus.js" */
 /** @import {Connection} from "./feed.js" */
-/** @import {Caption, Exchange, Item, Packet, Picture, Rumor, Scene, Traffic} from "./types.js" */
+/** @import {Caption, Exchange, Item, Packet, Picture, Rumor, Scene, Traffic, Write} from "./types.js" */
 
-/** @typedef {"status" | "event" | "average"} Layer What the demo's cluster view shows. Each includes the status of the nodes. */
+/**
+ * What the demo's cluster view shows. Each layer includes the status of the nodes.
+ * @typedef {"status" | "event" | "average" | "write"} Layer
+ */
+
+/** A scene that begins this soon after the user has chosen a layer leaves it in place, so that a result can be seen. */
+const LAYER_HOLD_MS = 3_000;
 
 export class World {
   clock = new Clock();
@@ -30,6 +36,8 @@ export class World {
   node = null;
   /** The id of the selected event, or null for the newest. @type {string | null} */
   #event = null;
+  /** The id of an event that the user has sent, until the stream reports it. @type {string | null} */
+  #sentEvent = null;
   /** The nodes that are selected for a partition. @type {Set<string>} */
   picked = new Set();
   /** @type {Exchange | null} The latest exchange on the stream. */
@@ -38,10 +46,11 @@ export class World {
   caption = null;
   /** @type {Map<string, Scene>} The results of the demo's scenes, by name. */
   scenes = new Map();
-  /** The scene that the user selected, or null to follow the demo. @type {string | null} */
-  #scene = null;
+  /** @type {string[]} The names of all of the demo's scenes, in order. */
+  steps = [];
   /** The layer that replaces the scene's own until another scene is shown. @type {Layer | null} */
   #layer = null;
+  #layerHeldUntil = 0;
   #live = new Moment();
   /** The id of the last journal entry that the latest snapshot is known to include. */
   #snapshotEntry = "";
@@ -91,9 +100,9 @@ export class World {
     return this.shows("event") ? this.rumor : undefined;
   }
 
-  /** The name of the scene that is shown, or null if the demo is interactive. */
-  get scene() {
-    return this.#scene ?? this.caption?.step ?? null;
+  /** Whether a scene is being prepared or played. */
+  get #isPlaying() {
+    return this.caption !== null && !this.scenes.has(this.caption.step);
   }
 
   /**
@@ -101,31 +110,59 @@ export class World {
    * @param {Layer} layer
    */
   shows(layer) {
-    const ofScene = this.scene === "event" || this.scene === "average" ? this.scene : "status";
+    const step = this.caption?.preparation ? null : this.caption?.step;
+    const ofScene = step === "event" || step === "average" ? step : "status";
     return !this.demo || layer === (this.#layer ?? ofScene);
   }
 
   /** @param {Layer} layer */
   chooseLayer(layer) {
     this.#layer = layer;
+    this.#layerHeldUntil = performance.now() + LAYER_HOLD_MS;
     this.revision += 1;
   }
 
-  /** @param {string | null} step The name of a scene, or null to follow the demo. */
-  chooseScene(step) {
-    this.#scene = step;
+  /** Shows the layer of the current scene, and the newest event. */
+  followScene() {
     this.#layer = null;
-    // The scene sent the demo's first event.
-    this.#event = step === "event" ? ([...this.#live.events.keys()][0] ?? null) : null;
+    this.#layerHeldUntil = 0;
+    this.#event = null;
     this.revision += 1;
   }
 
-  /** Shows the present, without an earlier scene or event, so that the effect of the user's next action is visible. */
+  /** Shows the present, without an earlier event, so that the effect of a fault is visible. Live values remain. */
   showPresent() {
-    const keepsAverage = this.shows("average");
+    const liveLayer = /** @type {const} */ (["average", "write"]).find((layer) => this.shows(layer));
     this.clock.goLive();
-    this.chooseScene(null);
-    if (keepsAverage) this.chooseLayer("average");
+    this.followScene();
+    if (liveLayer) this.chooseLayer(liveLayer);
+  }
+
+  /** Shows the present without an earlier event or write, which would pass for the result of the next one. */
+  clearResult() {
+    this.clock.goLive();
+    if (this.shows("event") || this.shows("write")) this.chooseLayer("status");
+  }
+
+  /** Shows an event that the user has sent, as soon as the stream has reported it. @param {string} id */
+  onEventSent(id) {
+    this.#sentEvent = id;
+    this.#showSentEvent();
+  }
+
+  #showSentEvent() {
+    if (this.#sentEvent === null || !this.#live.events.has(this.#sentEvent)) return;
+    this.#sentEvent = null;
+    this.chooseEvent(null);
+  }
+
+  /** Records the user's write, or how far it has spread. @param {Write} write */
+  onWrite(write) {
+    if (JSON.stringify(write) === JSON.stringify(this.#live.write)) return;
+    const item = { kind: "write", entry: "", at_ms: this.clock.now, write };
+    this.#live.apply(item);
+    this.history.add(this.#live, item);
+    this.revision += 1;
   }
 
   /** @param {string | null} id */
@@ -152,10 +189,13 @@ export class World {
     this.clock.set(picture.now_ms);
     this.#setCaption(picture.caption ?? null);
     this.scenes = new Map(picture.scenes?.map((scene) => [scene.step, scene]));
-    const { kept } = this.#live;
+    this.steps = picture.steps ?? [];
+    const { kept, write } = this.#live;
     this.#live = Moment.of(picture);
-    // Snapshots do not include standing queries, so keep them until the stream sends new results.
+    // Snapshots do not include standing queries or the written key, so keep them until there are new results.
     this.#live.kept = kept;
+    this.#live.write = write;
+    this.#showSentEvent();
     this.#snapshotEntry = picture.entry;
     this.history.restart(this.#live);
     this.#seen.clear();
@@ -185,9 +225,10 @@ export class World {
     else {
       // An event that is sent from the terminal or through the API appears too.
       const isNewEvent = item.kind === "event" && !this.#live.events.has(item.id ?? "");
-      if (isNewEvent && this.scene === null) this.#layer ??= "event";
+      if (isNewEvent && !this.#isPlaying) this.#layer ??= "event";
       this.#live.apply(item);
       this.history.add(this.#live, item);
+      this.#showSentEvent();
       if (item.member) this.#seen.delete(item.member.name);
       else if (item.kind === "runs") this.#seen.clear();
     }
@@ -196,9 +237,11 @@ export class World {
 
   /** @param {Caption | null} caption */
   #setCaption(caption) {
-    const previous = this.scene;
+    const isNew = caption?.step !== this.caption?.step || caption?.preparation !== this.caption?.preparation;
     this.caption = caption;
-    if (this.scene !== previous) this.#layer = null;
+    if (!caption) return;
+    this.scenes.delete(caption.step);
+    if (isNew && performance.now() >= this.#layerHeldUntil) this.followScene();
   }
 
   /** @param {Scene} scene */

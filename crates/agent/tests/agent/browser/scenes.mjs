@@ -41,10 +41,25 @@ async function waitForCaption(page, predicate) {
   return shown;
 }
 
-/** Selects a finished scene with the keyboard, and returns its caption. */
-async function select(page, step) {
-  await page.locator(`button.scene[data-scene="${step}"]:not(.running)`).press("Enter");
-  return waitForCaption(page, (shown) => shown.step === step);
+/** Plays a scene again with the keyboard, and returns its caption once that has the new result. */
+async function replay(page, step) {
+  await Promise.all([page.waitForResponse("**/v1/demo/play"), page.press(`button.scene[data-scene="${step}"]`, "Enter")]);
+  await until(() => result(step), `the result of ${step}`);
+  const { seen } = await result(step);
+  return waitForCaption(page, (shown) => shown.step === step && shown.seen === seen);
+}
+
+/** Opens a page whose stream is ignored. Its `show` method makes a finished scene the current one, without playing it. */
+async function visitSnapshot(options) {
+  const picture = { ...(await get("/v1/picture")), entry: "0.0" };
+  const prepare = (page) => page.route("**/v1/picture", (route) => route.fulfill({ json: picture }));
+  const late = await browser.visit(running.page, { ...options, prepare });
+  async function show({ step, claim, goal, bound }) {
+    picture.caption = { step, claim, goal, bound };
+    await late.reload();
+    return waitForCaption(late, (shown) => shown.step === step);
+  }
+  return Object.assign(late, { show });
 }
 
 /** Returns the lines of the caption that are clipped, or extend beyond the caption or the screen. */
@@ -80,13 +95,13 @@ test("only the event scene draws the event, and only the average scene draws the
   });
   await untilEqual(layers, { event: false, average: false });
   for (const step of ["event", "average", "restart"]) {
-    await select(page, step);
+    await replay(page, step);
     await untilEqual(layers, { event: step === "event", average: step === "average" });
   }
 });
 
 test("the event box names the origin once, and gives the same times as the scene", async () => {
-  const { timing, seen } = await select(page, "event");
+  const { timing, seen } = await replay(page, "event");
   const box = await page.locator("#caption").innerText();
   assert.equal(box.match(/from n1/g).length, 1, box);
   const [, delivery] = /last delivery after (.+)/.exec(box);
@@ -100,7 +115,7 @@ test("the event box names the origin once, and gives the same times as the scene
 });
 
 test("a write survives its writer's crash", async () => {
-  const { claim, seen } = await select(page, "write");
+  const { claim, seen } = await replay(page, "write");
   assert.match(claim, /key-value write survives its writer's crash/);
   assert.match(seen, /^n17 wrote .+ was killed; 23 of 23 survivors read it; n17 restarted empty and has it again$/);
   assert.equal((await result("write")).done, true);
@@ -111,9 +126,9 @@ test("a page that opens later shows every caption in full, with a labelled time"
     ["scenes-phone", { viewport: PHONE }],
     ["scenes-dark", { colorScheme: "dark" }],
   ]) {
-    const late = await browser.visit(running.page, options);
+    const late = await visitSnapshot(options);
     for (const scene of await get("/v1/scenes")) {
-      const { claim, timing, seen } = await select(late, scene.step);
+      const { claim, timing, seen } = await late.show(scene);
       assert.ok(scene.done, JSON.stringify(scene));
       assert.deepEqual([claim, seen], [scene.claim, scene.seen]);
       assert.ok(timing.includes(`${scene.ms.toLocaleString("en")} ms until ${scene.goal}`), timing);
@@ -129,13 +144,9 @@ test("a page that opens later shows every caption in full, with a labelled time"
 test("the scenes have no accessibility violations", async () => assert.deepEqual(await violations(page), []));
 
 test("the README screenshot is captured", async () => {
-  // The last scene made a node leave. Restart it, so that the cluster matches the caption.
-  await page.selectOption("#control-at", "n9");
-  await page.click("#controls >> text=Restart");
-  await page.mouse.move(0, 0);
+  await replay(page, "event");
   await nodes(page, 24, "alive");
-  await page.selectOption("#control-at", "n1");
-  await select(page, "event");
+  await untilEqual(() => page.locator(".halo.removed").count(), 24);
   await page.evaluate(() => document.activeElement.blur());
   const missed = await page.locator(".scene.missed").allTextContents();
   if (process.env.UPDATE_PAGE) assert.deepEqual(missed, [], "a scene was late: take the screenshot on an idle machine");
