@@ -1,27 +1,52 @@
 //! The demo's HTTP API, called as its page would call it.
 
-use crate::machine::Follower;
+mod controls;
+mod replay;
+mod start;
+
+use crate::machine::Agent;
 use crate::schema::{DOCUMENT, validate_as, validate_response};
 use crate::wait::{Deadline, TIMEOUT, poll};
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
-use std::process::Command;
+use std::process::{Command, Stdio};
 
-/// A running demo with a few nodes and no scripted scenes.
+/// A running demo with a few nodes.
 struct Demo {
-    /// Its output after the first line is not read.
-    _process: Follower,
+    _process: Agent,
     at: String,
 }
 
+/// Reads and discards the rest of a demo's output, so that the demo never blocks on it.
+fn discard(mut output: impl Read + Send + 'static) {
+    std::thread::spawn(move || std::io::copy(&mut output, &mut std::io::sink()));
+}
+
 impl Demo {
-    fn start(nodes: u32) -> Demo {
-        let nodes = nodes.to_string();
-        let args = ["demo", "--nodes", &nodes, "--http", "127.0.0.1:0", "--play", "-o", "json"];
-        let mut process = Follower::spawn(Command::new(env!("CARGO_BIN_EXE_bruit")).args(args));
-        let page = process.until_json(|_| true)["page"].as_str().expect("a page").to_owned();
-        let at = page.trim_start_matches("http://").trim_end_matches('/').to_owned();
+    /// Starts a demo that plays no scenes by itself.
+    fn start(nodes: usize) -> Demo {
+        Demo::with_options(&["--nodes", &nodes.to_string(), "--play"])
+    }
+
+    /// As [`start`](Demo::start), then waits until the nodes have joined.
+    fn joined(nodes: usize) -> Demo {
+        let demo = Demo::start(nodes);
+        demo.until("joined", |picture| all_alive(picture, nodes));
+        demo
+    }
+
+    fn with_options(options: &[&str]) -> Demo {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_bruit"));
+        command.args(["demo", "--http", "127.0.0.1:0", "-o", "json"]).args(options);
+        let mut child = command.stdout(Stdio::piped()).spawn().expect("the demo starts");
+        let mut output = BufReader::new(child.stdout.take().expect("piped"));
+        let process = Agent::of(child);
+        let mut line = String::new();
+        output.read_line(&mut line).expect("UTF-8 text");
+        discard(output);
+        let first: Value = serde_json::from_str(&line).expect(&line);
+        let at = first["page"].as_str().expect("a page").trim_start_matches("http://").trim_end_matches('/').to_owned();
         Demo { _process: process, at }
     }
 
@@ -55,6 +80,26 @@ impl Demo {
         self.request("POST", &path, &path, body).0
     }
 
+    /// Sends a command that must succeed, and returns the description of its effect.
+    #[track_caller]
+    fn execute(&self, what: &str, body: Value) -> String {
+        let path = format!("/v1/demo/{what}");
+        let (status, response) = self.request("POST", &path, &path, body);
+        assert_eq!(status, 200, "{response}");
+        response["detail"].as_str().expect("a description").to_owned()
+    }
+
+    /// Waits for the result of a scene, asserts that it reached its goal, and returns what it observed. It may have been late.
+    #[track_caller]
+    fn wait_for_scene(&self, step: &str) -> String {
+        let find = |scenes: &Value| scenes.as_array()?.iter().find(|scene| scene["step"] == step).cloned();
+        let scenes =
+            poll(step, || self.request("GET", "/v1/scenes", "/v1/scenes", Value::Null).1, |scenes| find(scenes).is_some());
+        let scene = find(&scenes).expect("a result");
+        assert_eq!(scene["done"], true, "{scene}");
+        scene["seen"].as_str().expect("a description").to_owned()
+    }
+
     fn picture(&self) -> Value {
         self.request("GET", "/v1/picture", "/v1/picture", Value::Null).1
     }
@@ -64,10 +109,15 @@ impl Demo {
         poll(what, || self.picture(), predicate)
     }
 
-    /// Opens `/v1/stream` and returns its events, each validated against the OpenAPI schema.
+    /// Opens `/v1/stream` and returns all events from now on, each validated against the OpenAPI schema.
     fn stream(&self, query: &str) -> impl Iterator<Item = Value> {
-        let lines = BufReader::new(self.open(&format!("GET /v1/stream{query}"), "")).lines();
-        lines.map_while(Result::ok).filter_map(|line| {
+        let mut lines = BufReader::new(self.open(&format!("GET /v1/stream{query}"), "")).lines().map_while(Result::ok);
+        // Until the server has chosen the stream's position, a request on another connection could overtake this one.
+        lines.find(|line| line.starts_with("id:")).expect("the stream's position");
+        // Keep-alive messages prevent a read timeout.
+        let deadline = Deadline::new();
+        lines.filter_map(move |line| {
+            deadline.check("the expected event is not in the stream");
             let data: Value = serde_json::from_str(line.strip_prefix("data: ")?).expect("JSON");
             validate_as("Happening", &data);
             Some(data)
@@ -118,8 +168,7 @@ fn page_is_restricted_to_its_own_origin() {
 
 #[test]
 fn killed_node_becomes_suspect_then_dead_and_can_restart() {
-    let demo = Demo::start(4);
-    demo.until("joined", |picture| all_alive(picture, 4));
+    let demo = Demo::joined(4);
     let mut events = demo.stream("");
     assert_eq!(demo.post("kill", json!({ "node": "n3" })), 200);
     let mut wait =
@@ -137,8 +186,7 @@ fn killed_node_becomes_suspect_then_dead_and_can_restart() {
 
 #[test]
 fn pause_partition_heal_and_loss_are_applied() {
-    let demo = Demo::start(3);
-    demo.until("joined", |picture| all_alive(picture, 3));
+    let demo = Demo::joined(3);
     assert_eq!(demo.post("pause", json!({ "node": "n2" })), 200);
     assert_eq!(demo.post("pause", json!({ "node": "n2" })), 409);
     let paused = demo.picture();
@@ -158,14 +206,18 @@ fn pause_partition_heal_and_loss_are_applied() {
     let (status, scenes) = demo.request("GET", "/v1/scenes", "/v1/scenes", Value::Null);
     assert_eq!((status, &scenes[0]["step"], &scenes[0]["done"]), (200, &"start".into(), &true.into()));
     assert_eq!((&demo.picture()["scenes"], demo.picture().get("caption")), (&scenes, None));
+}
+
+#[test]
+fn node_that_leaves_is_reported_as_left_and_stopped() {
+    let demo = Demo::joined(3);
     assert_eq!(demo.request("POST", "/v1/leave?at=n3", "/v1/leave", Value::Null).0, 200);
     demo.until("left", |picture| picture["views"]["n1"]["n3"]["status"] == "left" && run_state(picture, "n3") == "stopped");
 }
 
 #[test]
 fn event_is_traced_until_every_node_is_removed() {
-    let demo = Demo::start(6);
-    demo.until("joined", |picture| all_alive(picture, 6));
+    let demo = Demo::joined(6);
     assert_eq!(demo.request("POST", "/v1/events?at=n4", "/v1/events", json!({ "name": "deploy", "payload": "v2" })).0, 200);
     let picture = demo.until("removed", |picture| {
         let infections = picture["infections"].as_object().and_then(|all| all.values().next().cloned()).unwrap_or_default();
@@ -208,8 +260,7 @@ fn average_load_converges_over_live_nodes() {
 
 #[test]
 fn packets_are_streamed_and_a_node_can_be_inspected() {
-    let demo = Demo::start(4);
-    demo.until("joined", |picture| all_alive(picture, 4));
+    let demo = Demo::joined(4);
     let (mut kinds, mut items) = (Vec::<String>::new(), demo.stream("?packets=50"));
     let mut next = |kind: &str| items.find(|item| item["kind"] == kind).expect("the stream stays open");
     // A short run of packets may all belong to one protocol.
@@ -221,7 +272,11 @@ fn packets_are_streamed_and_a_node_can_be_inspected() {
         assert!(packet["from"] == packet["at"] && packet["bytes"].as_u64() > Some(13), "{packet}");
         kinds.extend(packet["messages"].as_array().expect("a list").iter().map(|k| k.as_str().expect("a kind").to_owned()));
     }
-    let traffic = next("traffic");
+    // The totals of one second are zero if the process was stalled in it.
+    let mut traffic = next("traffic");
+    while traffic["packets"] == 0 || traffic["sampled"] == 0 {
+        traffic = next("traffic");
+    }
     assert!(traffic["packets"].as_u64() > Some(0) && traffic["sampled"].as_u64() > Some(0), "{traffic}");
     let exchange = next("exchange");
     let trace =
