@@ -138,7 +138,12 @@ export class Controls {
     this.#world.clearResult();
     const at = this.#node.value;
     const [first, ...rest] = this.#key.value.split("/").map(encodeURIComponent);
-    const key = rest.length > 0 ? `namespaces/${first}/${rest.join("%2F")}` : `keys/${first}`;
+    const name = rest.length > 0 ? rest.join("%2F") : first;
+    // These cannot be segments of a URL's path.
+    if ([first, name].some((part) => ["", ".", ".."].includes(part))) {
+      return notify("cannot write the key: enter a name, or namespace/name", "failed");
+    }
+    const key = rest.length > 0 ? `namespaces/${first}/${name}` : `keys/${name}`;
     const path = `/v1/state/${key}?at=${encodeURIComponent(at)}`;
     const written = await attempt("write the key", { method: "PUT", path, body: { value: this.#value.value } });
     if (!written) return;

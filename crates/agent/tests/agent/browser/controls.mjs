@@ -60,6 +60,11 @@ test("a shared key is drawn too, and its value stays text", async () => {
   await page.fill("#control-value", "<b>red</b>");
   await use("Write", "n2", "n2 wrote the key app/colour");
   await untilText(page, "#write", /app\/colour\s*<b>red<\/b>\s+written by n2\s+on 6 of 6/);
+});
+
+test("a key without a name is refused", async () => {
+  await page.fill("#control-key", "app/");
+  await use("Write", "n2", "cannot write the key: enter a name, or namespace/name");
   await page.fill("#control-key", "version");
 });
 
