@@ -7,9 +7,9 @@ import { PHONE, assertNoErrors, illustrate, nodes, open, shot, until, violations
 import { untilEqual } from "./dashboard.mjs";
 
 /** High enough for all controls, and wide enough that the event box and the legend cover no node. */
-const README_SCREEN = { width: 1400, height: 900 };
+const README_SCREEN = { width: 1480, height: 980 };
 /** Keeps the screenshot within its size limit. The README shows it smaller still. */
-const README_SCALE = 0.85;
+const README_SCALE = 0.8;
 
 let running, browser, page;
 const get = async (path) => (await fetch(`${running.page}${path}`)).json();
