@@ -84,7 +84,7 @@ fn max_rate_enlarges_the_window() {
     let (_a, address) = machine.start("a", &["--events-max-rate", "20000"]);
     let _b = machine.start("b", &["--events-max-rate", "20000", "--join", &address, "--data-dir", &machine.path("b")]);
     machine.wait_for_members(&["a"], 2);
-    // Until `a` has synced its clock with `b`, it defers 64 events and refuses the rest.
+    // Until `a` has synced its clock with `b`, it defers 64 events and makes the rest wait.
     assert_exit(&machine.bruit(&["event", "first", "--wait", "all", "--timeout", "30s", "--agent", "a"]), 0);
     let body = r#"{"name": "x"}"#;
     let request = format!(

@@ -132,6 +132,7 @@ fn manual_pages_name_the_commands() {
 }
 
 #[test]
+#[ignore = "needs IPv6"]
 fn agents_work_with_ipv6_only() {
     let machine = Machine::new();
     let (_a, at) = machine.start_at("a", "[::1]:0", &[]);

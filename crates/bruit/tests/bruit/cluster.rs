@@ -248,6 +248,7 @@ fn nodes_with_different_labels_cannot_join() {
 }
 
 #[tokio::test]
+#[ignore = "needs IPv6"]
 async fn nodes_join_over_ipv6() {
     let a = Node::bind("[::1]:0").name("a").start().await.unwrap();
     let b = Node::bind("[::1]:0").name("b").start().await.unwrap();

@@ -105,14 +105,23 @@ fn problems_are_logged_and_healthy_changes_are_not() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_dropped_node_frees_its_port_at_once() {
-    // Another test may fork while the socket is open, and its child holds the port until it executes.
-    let mut freed = 0;
-    for _ in 0..20 {
-        let address = crate::ports::address();
-        drop(Node::bind(&address).start().await.unwrap());
-        freed += usize::from(std::net::UdpSocket::bind(&address).is_ok() && std::net::TcpListener::bind(&address).is_ok());
+    // Another test may fork while the socket is open, and its child holds the port until it executes. So this one runs alone.
+    const ADDRESS: &str = "BRUIT_TEST_ADDRESS";
+    if let Ok(address) = std::env::var(ADDRESS) {
+        for _ in 0..20 {
+            drop(Node::bind(&address).start().await.unwrap());
+            std::net::UdpSocket::bind(&address).unwrap();
+            std::net::TcpListener::bind(&address).unwrap();
+        }
+    } else {
+        let mut child = std::process::Command::new(std::env::current_exe().unwrap());
+        let out = child
+            .args(["--exact", std::thread::current().name().unwrap()])
+            .env(ADDRESS, crate::ports::address())
+            .output()
+            .unwrap();
+        assert!(String::from_utf8_lossy(&out.stdout).contains("ok. 1 passed"), "{out:?}");
     }
-    assert!(freed >= 15, "{freed} of 20");
 }
 
 #[tokio::test]
