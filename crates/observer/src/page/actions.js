@@ -25,6 +25,7 @@ export function actions(node, world, { onAction = () => {}, partitions = false }
   };
   const target = { node: node.name };
   const seed = [...world.moment.nodes.values()].find((other) => other.name !== node.name)?.address ?? "";
+  const restart = commands.restart(node, seed, { partial: world.moment.partial, ring: world.ring });
   const canCut = partitions && node.runs === "runs";
   const canHeal = partitions && node.runs === "cut";
   /** @type {[label: string, applies: boolean, command: string, perform: () => void][]} */
@@ -32,7 +33,7 @@ export function actions(node, world, { onAction = () => {}, partitions = false }
     ["Kill", node.runs !== "stopped", commands.signal("KILL", node.name), () => perform("kill", target)],
     ["Pause", node.runs === "runs" || node.runs === "cut", commands.signal("STOP", node.name), () => perform("pause", target)],
     ["Resume", node.runs === "paused", commands.signal("CONT", node.name), () => perform("resume", target)],
-    ["Restart", true, commands.restart(node, seed), () => perform("restart", target)],
+    ["Restart", true, restart, () => perform("restart", target)],
     ["Partition", canCut, commands.cut([node], "both"), () => perform("cut", { nodes: [node.name], way: "both" })],
     ["Heal all", canHeal, commands.cut([node], "both", true), () => perform("heal", {})],
   ];

@@ -18,6 +18,8 @@ import { copyAt } from "./write.js";
 const labelWidth = (/** @type {number} */ characters) => 32 + 6.5 * Math.min(characters, 12);
 /** Below this width, in pixels, labels omit the prefix that all names share. */
 const NARROW_WIDTH = 480;
+/** Returns the number of characters of a written value that fit beside a node, given the width of the view. */
+const valueLength = (/** @type {number} */ width) => (width < NARROW_WIDTH ? 2 : 6);
 /** The label of each layer's button. @type {[Layer, string][]} */
 const LAYERS = [
   ["status", "Status"],
@@ -92,7 +94,7 @@ export class Cluster {
       const gauge = has(this.#world, node.name);
       const labelled = this.#layout.labels || selected === node.name;
       glyph?.number(gauge, isTrue(gauge?.average ?? null, average), labelled);
-      glyph?.showCopy(copyAt(this.#world, node.name), labelled);
+      glyph?.showCopy(copyAt(this.#world, node.name), labelled, valueLength(width));
       glyph?.show(node, this.#world.seen(node.name), infected.get(node.name), {
         selected: selected === node.name,
         picked: picked.has(node.name),

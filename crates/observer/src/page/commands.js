@@ -9,14 +9,26 @@ function shellQuote(word) {
   return /^[\w.:/=@%+-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
 }
 
+/**
+ * Formats a command for an agent. If an operand could be read as an option or a subcommand, the operands follow `--`.
+ * @param {string} command @param {string} at @param {string[]} operands @param {string[]} [subcommands]
+ */
+function clientCommand(command, at, operands, subcommands = []) {
+  const [agent, words] = [`--agent ${shellQuote(at)}`, operands.map(shellQuote).join(" ")];
+  const isAmbiguous = operands.some((operand) => operand.startsWith("-") || subcommands.includes(operand));
+  return isAmbiguous ? `${command} ${agent} -- ${words}` : `${command} ${words} ${agent}`;
+}
+
 /** @param {string} at @param {string} name @param {string} payload */
 export function event(at, name, payload) {
-  return ["bruit event", shellQuote(name), payload && shellQuote(payload), "--agent", shellQuote(at)].filter(Boolean).join(" ");
+  const command = clientCommand("bruit event", at, payload ? [name, payload] : [name], ["ls", "help"]);
+  // The payload `-` stands for standard input, even after `--`.
+  return payload === "-" ? `printf %s - | ${command}` : command;
 }
 
 /** @param {string} at @param {string} key @param {string} value */
 export function write(at, key, value) {
-  return `bruit state set ${shellQuote(key)} ${shellQuote(value)} --agent ${shellQuote(at)}`;
+  return clientCommand("bruit state set", at, [key, value]);
 }
 
 /** @param {"KILL" | "STOP" | "CONT"} signal @param {string} node */
@@ -25,9 +37,14 @@ export function signal(signal, node) {
   return `pkill -${signal} -f ${shellQuote(`agent --node ${node}( |$)`)}`;
 }
 
-/** @param {Node} node @param {string} seed The address of another node. */
-export function restart(node, seed) {
-  return `bruit agent --node ${shellQuote(node.name)} --bind ${node.address} --join ${seed}`;
+/**
+ * @param {Node} node
+ * @param {string} seed The address of another node, or empty if there is none.
+ * @param {{partial: boolean, ring: boolean}} cluster
+ */
+export function restart(node, seed, { partial, ring }) {
+  const options = [seed && `--join ${seed}`, partial && "--membership partial", ring && "--ring ready"].filter(Boolean);
+  return [`bruit agent --node ${shellQuote(node.name)} --bind ${node.address}`, ...options].join(" ");
 }
 
 /** @param {Node[]} nodes @param {Way} way @param {boolean} [heal] */

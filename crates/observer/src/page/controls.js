@@ -4,6 +4,7 @@ import { actions } from "./actions.js";
 import * as commands from "./commands.js";
 import { byId, h, say, set } from "./dom.js";
 import { attempt, execute, notify } from "./notice.js";
+import { shorten } from "./words.js";
 import { fullKey } from "./write.js";
 
 /** @import {Way} from "./commands.js" */
@@ -16,10 +17,10 @@ export class Controls {
   #actions = h("div");
   /** The node for which `#actions` was rendered, as JSON. */
   #actionsKey = "";
-  #event = h("input", { id: "control-event", value: "deploy", maxlength: 64, required: true, spellcheck: "false" });
-  #payload = h("input", { id: "control-payload", value: "v2", maxlength: 400, spellcheck: "false" });
-  #key = h("input", { id: "control-key", value: "version", maxlength: 64, required: true, spellcheck: "false" });
-  #value = h("input", { id: "control-value", value: "v2", maxlength: 400, spellcheck: "false" });
+  #event = h("input", { id: "control-event", value: "deploy", required: true, spellcheck: "false" });
+  #payload = h("input", { id: "control-payload", value: "v2", spellcheck: "false" });
+  #key = h("input", { id: "control-key", value: "version", required: true, spellcheck: "false" });
+  #value = h("input", { id: "control-value", value: "v2", spellcheck: "false" });
   #direction = h(
     "select",
     { id: "control-way" },
@@ -116,6 +117,8 @@ export class Controls {
     set(this.#healButton, "title", cut.length > 0 ? commands.cut(cut, direction, true) : "No partition is active");
     say(this.#commands.loss, commands.loss(Number(this.#loss.value)));
     say(this.#lossOutput, `${this.#loss.value} %`);
+    this.#commands.event.hidden = this.#event.value === "";
+    this.#commands.state.hidden = this.#key.value === "";
     this.#commands.cut.hidden = targets.length === 0;
     this.#commands.loss.hidden = this.#loss.value === "0";
   }
@@ -129,7 +132,7 @@ export class Controls {
     const sent = await attempt("send the event", { path: `/v1/events?at=${encodeURIComponent(at)}`, body });
     if (!sent) return;
     this.#world.onEventSent(sent.id);
-    notify(`${at} sent the event ${sent.name}${this.#partitionNote(at)}`);
+    notify(`${at} sent the event ${shorten(sent.name)}${this.#partitionNote(at)}`);
   }
 
   /** @param {Event} submit */
@@ -149,7 +152,7 @@ export class Controls {
     if (!written) return;
     this.#world.onWrite({ written });
     this.#world.chooseLayer("write");
-    notify(`${at} wrote the key ${fullKey(written)}${this.#partitionNote(at)}`);
+    notify(`${at} wrote the key ${shorten(fullKey(written))}${this.#partitionNote(at)}`);
   }
 
   /** @param {string} name */

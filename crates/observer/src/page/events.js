@@ -156,5 +156,5 @@ const payload = (event) => (event.payload ? h("span", { class: "payload" }, even
 /** Returns the lines of the event box. @param {Rumor} event @param {Reach} reach */
 function eventBox(event, reach) {
   const facts = [`from ${event.from}`, ...spread(reach)];
-  return [h("p", {}, h("strong", {}, event.name, payload(event))), ...facts.map((fact) => h("p", { class: "facts" }, fact))];
+  return [h("p", {}, h("strong", {}, h("span", {}, event.name), payload(event))), ...facts.map((fact) => h("p", { class: "facts" }, fact))];
 }

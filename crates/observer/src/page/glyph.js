@@ -2,7 +2,7 @@
 
 import { s, set, say } from "./dom.js";
 import { STATUSES } from "./consensus.js";
-import { figure } from "./words.js";
+import { figure, shorten } from "./words.js";
 
 /** @import {Seen} from "./consensus.js" */
 /** @import {Has, Infection, KeyCopy, Node, Spot} from "./types.js" */
@@ -26,8 +26,6 @@ const BADGES = {
 
 /** The distance between the baselines of a name and of the value below it, in pixels. */
 const LINE_HEIGHT = 13;
-/** The number of characters of a written value that fit beside a node. */
-const MAX_VALUE_LENGTH = 6;
 
 export class Glyph {
   #halo = s("circle", { class: "halo" });
@@ -91,14 +89,13 @@ export class Glyph {
   /**
    * @param {KeyCopy | null} copy The node's copy of the written key, if that is shown.
    * @param {boolean} visible Whether there is room to draw the value.
+   * @param {number} maxLength The number of characters that fit.
    */
-  showCopy(copy, visible) {
-    const characters = [...(copy?.value ?? "")];
-    if (characters.length > MAX_VALUE_LENGTH) characters.splice(MAX_VALUE_LENGTH - 1, Infinity, "…");
-    say(this.#copy, visible ? characters.join("") : "");
+  showCopy(copy, visible, maxLength) {
+    say(this.#copy, visible ? shorten(copy?.value ?? "", maxLength) : "");
     set(this.#copy, "class", copy?.isCurrent ? "written" : null);
     set(this.#copyHalo, "class", copy?.isCurrent ? "halo written" : "halo");
-    this.#copyText = copy ? `has ${copy.isCurrent ? "the written" : "another"} value, ${copy.value}` : "";
+    this.#copyText = copy ? `has ${copy.isCurrent ? "the written" : "another"} value, ${shorten(copy.value)}` : "";
   }
 
   /**

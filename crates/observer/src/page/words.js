@@ -53,3 +53,13 @@ export function alike(names) {
 export function count(n, noun) {
   return `${n} ${noun}${n === 1 ? "" : "s"}`;
 }
+
+/**
+ * Shortens a text with an ellipsis. The default length suits a notice.
+ * @param {string} text
+ * @param {number} [maxLength] In characters.
+ */
+export function shorten(text, maxLength = 40) {
+  const characters = [...text];
+  return characters.length > maxLength ? `${characters.slice(0, maxLength - 1).join("")}…` : text;
+}

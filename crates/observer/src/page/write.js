@@ -83,6 +83,6 @@ function describe({ written, copies }) {
     facts.push(`on ${all.filter((copy) => isCurrent(copy, written)).length} of ${all.length} running nodes`);
     if (!written.namespace && copies[written.node] === null) facts.push("a restart discards a node's own keys");
   }
-  const title = h("strong", {}, fullKey(written), h("span", { class: "payload" }, written.value));
+  const title = h("strong", {}, h("span", {}, fullKey(written)), h("span", { class: "payload" }, written.value));
   return [h("p", {}, title), ...facts.map((fact) => h("p", { class: "facts" }, fact))];
 }

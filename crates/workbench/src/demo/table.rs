@@ -101,18 +101,18 @@ impl Table {
         draw.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
-                            key = keys.recv() => match key {
-                                None | Some(KeyCode::Char('q') | KeyCode::Esc) => return Ok(()),
-                                Some(KeyCode::Enter) => self.signals.enter_pressed.notify_one(),
-            // Keys that were typed during the build must not inject faults, which would cancel the scenes.
-            Some(_) if self.now.borrow().is_waiting => {}
-            Some(key) => self.handle_key(key).await,
-                            },
-                            _ = draw.tick() => {
-                                self.refresh().await;
-                                terminal.draw(|frame| self.draw(frame))?;
-                            }
-                        }
+                key = keys.recv() => match key {
+                    None | Some(KeyCode::Char('q') | KeyCode::Esc) => return Ok(()),
+                    Some(KeyCode::Enter) => self.signals.enter_pressed.notify_one(),
+                    // Keys that were typed during the build must not inject faults, which would cancel the scenes.
+                    Some(_) if self.now.borrow().is_waiting => {}
+                    Some(key) => self.handle_key(key).await,
+                },
+                _ = draw.tick() => {
+                    self.refresh().await;
+                    terminal.draw(|frame| self.draw(frame))?;
+                }
+            }
         }
     }
 
@@ -201,15 +201,29 @@ impl Table {
         let (title, lines) = self.scene(usize::from(frame.area().width.saturating_sub(2)));
         let height = lines.len().max(MIN_SCENE_LINES) as u16 + 2;
         let parts = [Constraint::Max(rows), Constraint::Length(height), Constraint::Min(3), Constraint::Length(1)];
-        let [top, scene, log, bottom] = Layout::vertical(parts).areas(frame.area());
+        let layout = Layout::vertical(parts);
+        let mut area = frame.area();
+        // If the title with the page's address does not fit, the address takes the first line.
+        let [top, _, _, _] = layout.areas(area);
+        if top.height == 0 || usize::from(top.width) < self.title().len() + 2 {
+            let first_line = Rect { height: area.height.min(1), ..area };
+            frame.render_widget(Line::from(format!("http://{}/", self.page)), first_line);
+            area.y += first_line.height;
+            area.height -= first_line.height;
+        }
+        let [top, scene, log, bottom] = layout.areas(area);
         self.draw_nodes(frame, top);
         frame.render_widget(Paragraph::new(lines).block(Block::bordered().title(format!(" {title} "))), scene);
         self.draw_log(frame, log);
         frame.render_widget(Line::from(if self.now.borrow().is_waiting { WAITING_HELP } else { HELP }), bottom);
     }
 
+    fn title(&self) -> String {
+        format!(" bruit demo, {} nodes: http://{}/ ", self.nodes.len(), self.page)
+    }
+
     fn draw_nodes(&self, frame: &mut Frame<'_>, area: Rect) {
-        let block = Block::bordered().title(format!(" bruit demo, {} nodes: http://{}/ ", self.nodes.len(), self.page));
+        let block = Block::bordered().title(self.title());
         let cells: Vec<Span<'_>> = self.nodes.iter().enumerate().map(|(i, node)| cell(node, i == self.selected)).collect();
         let lines: Vec<Line<'_>> = cells.chunks(self.columns).map(|row| Line::from(row.to_vec())).collect();
         frame.render_widget(Paragraph::new(lines).block(block), area);

@@ -3,7 +3,7 @@
 import { byId, h, say } from "../page/dom.js";
 import { selectProtocol, selectTopology, setCrash, setParameter } from "./edits.js";
 import { Form } from "./form.js";
-import { formatSetup, parseSetup, PROTOCOLS, protocolOf } from "./protocols.js";
+import { formatSetup, parseSetup, PROTOCOL_OPTIONS, protocolOf } from "./protocols.js";
 import { defaultUntil, PANES, parseCrash, parseCut, parseRootCrash, setups } from "./settings.js";
 
 /** @import {Edit} from "./edits.js" */
@@ -79,7 +79,7 @@ function protocolFields(pane, settings, change) {
   // A URL can set parameters that the form does not offer.
   const unlisted = [...values].filter(([key]) => parameters.every((parameter) => parameter.key !== key));
   return [
-    { id: `${pane}-protocol`, label: "Protocol", value: name, options: Object.keys(PROTOCOLS), size: "wide", apply: select },
+    { id: `${pane}-protocol`, label: "Protocol", value: name, options: PROTOCOL_OPTIONS, size: "wide", apply: select },
     ...parameters.map(({ key, label, initial, options, max, wide }) => ({
       id: `${pane}-${key}`,
       label,

@@ -1,7 +1,7 @@
 // Changes of the settings that affect other settings. The page reports whatever it changes, keeps or ignores on its own.
 
 import { MAX_INFECTION_NODES } from "./layout.js";
-import { formatSetup, parseSetup, protocolOf } from "./protocols.js";
+import { formatSetup, parseSetup, protocolOf, sharedValues } from "./protocols.js";
 import { DEFAULTS, describe, nonDefault, PANES, parseRootCrash, setups } from "./settings.js";
 import { VIEWS } from "./views.js";
 
@@ -39,11 +39,7 @@ function removedParameters(before, after) {
  */
 export function selectProtocol(settings, pane, name) {
   const { scenario, onGraph, view } = protocolOf(name);
-  /** @type {Map<string, string>} */
-  const values = new Map();
-  const topology = parseSetup(settings[pane]).values.get("topology");
-  if (onGraph && topology) values.set("topology", topology);
-  const setup = formatSetup(name, values);
+  const setup = formatSetup(name, sharedValues(settings[pane], name));
   /** @type {Partial<Settings>} */
   const required = { ...scenario };
   if (!onGraph) required.topology = "";
@@ -51,7 +47,7 @@ export function selectProtocol(settings, pane, name) {
   const kept = nonDefault(settings)
     .filter((key) => !(key in required))
     .map((key) => describe(settings, key));
-  if (values.has("topology")) kept.push(`topology ${topology}`);
+  for (const [key, value] of parseSetup(setup).values) kept.push(`${key} ${value}`);
   const notes = [
     ...listing(`Changed for ${name}${setups(settings).length > 1 ? ", in all panes" : ""}`, describeChanges(settings, required)),
     ...listing("Removed with the previous protocol", removedParameters(settings[pane], setup)),

@@ -35,7 +35,13 @@ const repairsBy = (repair) => (/** @type {Values} */ values) => values.get("repa
 
 const BOOLEAN = ["true", "false"];
 const BURST = { key: "burst", label: "Sends/cycle", initial: "8", max: 1000 };
-const BACKUP = { key: "sync-every", label: "Anti-entropy every", initial: "none", options: ["none", "2", "5", "10", "20", "50"] };
+const BACKUP = {
+  key: "sync-every",
+  label: "Anti-entropy every",
+  initial: "none",
+  options: ["none", "2", "5", "10", "20", "50"],
+  wide: true,
+};
 const TREE = [
   { key: "fan-out", label: "Fan-out", initial: "8", max: 1024 },
   { key: "repair", label: "Repair", initial: "none", options: ["none", "ack", "nak"] },
@@ -85,7 +91,7 @@ export const PROTOCOLS = {
       { key: "stop", label: "Stop", initial: "counter", options: ["counter", "coin", "linked"] },
       { key: "feedback", label: "Feedback", initial: "true", options: BOOLEAN, when: usesCounter },
       { key: "rumor-every", label: "Interval", initial: "1", max: 1000 },
-      { ...BACKUP, wide: true },
+      BACKUP,
       { key: "redistribute", label: "Redistribute", initial: "true", options: BOOLEAN, when: hasBackup },
       { key: "copies", label: "Copies", initial: "4", max: 20, when: pushesFirst },
       { key: "hops", label: "Hops", initial: "3", max: 20, when: pushesFirst },
@@ -110,7 +116,7 @@ export const PROTOCOLS = {
     parameters: [
       { key: "known", label: "Coverage", initial: "100%", options: ["100%", "99%", "90%", "50%"] },
       BURST,
-      { ...BACKUP, wide: true },
+      BACKUP,
     ],
   },
   tree: { view: "tree", sendLoop: true, parameters: TREE },
@@ -157,6 +163,24 @@ export const PROTOCOLS = {
 export function protocolOf(setup) {
   const { name } = parseSetup(setup);
   return Object.hasOwn(PROTOCOLS, name) ? PROTOCOLS[name] : { parameters: [] };
+}
+
+/** The value and the label of each protocol in a menu. @type {[string, string][]} */
+export const PROTOCOL_OPTIONS = Object.keys(PROTOCOLS).map((name) => [name, TITLES.get(name) ?? name]);
+
+/**
+ * Returns the values of a setup that mean the same in the protocol `name`. An equal key is not enough, since a tree's fan-out
+ * is not that of a flood: the protocols must share the parameter's definition, or offer the same choice.
+ * @param {string} setup @param {string} name @returns {Values}
+ */
+export function sharedValues(setup, name) {
+  const [from, to] = [protocolOf(setup), protocolOf(name)];
+  const shared = [...parseSetup(setup).values].filter(([key, value]) => {
+    if (key === "topology") return to.onGraph;
+    const parameter = to.parameters.find((parameter) => parameter.key === key);
+    return parameter && (from.parameters.includes(parameter) || parameter.options?.includes(value));
+  });
+  return new Map(shared);
 }
 
 /** Returns whether a setup runs anti-entropy, which never stops sending. @param {string} setup */

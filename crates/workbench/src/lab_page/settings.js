@@ -87,7 +87,10 @@ export function nonDefault(settings) {
 }
 
 /** Formats a setting as in "loss 5%". @param {Settings} settings @param {keyof Settings} name */
-export const describe = (settings, name) => `${name} ${settings[name]}`;
+export function describe(settings, name) {
+  const lacksUnit = ["loss", "churn"].includes(name) && /^[\d.]+$/.test(settings[name]);
+  return `${name} ${settings[name]}${lacksUnit ? "%" : ""}`;
+}
 
 /** Describes the faults, the latency and the horizon, where they differ from their defaults. @param {Settings} settings */
 export function describeConditions(settings) {

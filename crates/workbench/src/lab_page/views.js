@@ -1,5 +1,6 @@
 // The ways to present a run. A view names the node states, selects the chart, and summarises the outcome.
 
+import { count } from "../page/words.js";
 import { CYCLE } from "./snapshot.js";
 import { topologySummary } from "./topology.js";
 
@@ -92,5 +93,5 @@ export function summarize(view, trace, isEndless) {
   const { outcome, end } = trace;
   if (!outcome) return [`running: cycle ${Math.max(0, end / CYCLE)}`];
   const ending = !outcome.over ? "stopped" : isEndless && outcome.residue === 0 ? "converged" : "finished";
-  return [...view.summary(outcome, trace), ...topologySummary(trace), `${ending} after ${outcome.cycles} cycles`];
+  return [...view.summary(outcome, trace), ...topologySummary(trace), `${ending} after ${count(outcome.cycles, "cycle")}`];
 }

@@ -120,6 +120,32 @@ test("on a phone, the notice is on the screen while the controls are", async () 
   assert.ok(y >= 0 && y + height <= PHONE.height, `the notice is at ${y}`);
 });
 
+test("the commands pass on text that resembles an option, a subcommand or standard input", async () => {
+  for (const [field, text, command] of [
+    ["event", "ls", "bruit event --agent n1 -- ls v2"],
+    ["event", "-e", "bruit event --agent n1 -- -e v2"],
+    ["payload", "-", "printf %s - | bruit event --agent n1 -- -e -"],
+    ["value", "-h", "bruit state set --agent n1 -- version -h"],
+  ]) {
+    await page.fill(`#control-${field}`, text);
+    assert.equal(await page.textContent(`form:has(#control-${field}) .command`), command);
+  }
+});
+
+test("long input is sent whole and drawn short, or refused by the server", async () => {
+  const other = await browser.visit(running.page);
+  await nodes(other, 6);
+  await other.fill("#control-key", "k".repeat(64));
+  await other.fill("#control-value", "v".repeat(500));
+  await other.press("#control-value", "Enter");
+  await untilText(other, "#write", /v{500}/);
+  assert.ok((await other.locator("#write").boundingBox()).height < 90);
+  await other.fill("#control-event", "e".repeat(2_000));
+  await other.press("#control-event", "Enter");
+  await untilText(other, "#notice", /^cannot send the event: .*\d/);
+  await other.close();
+});
+
 test("the console has no errors other than the refused requests", () => {
   const unexpected = page.faults.filter((fault) => !/status of 409.*at=n[345]\)$/.test(fault));
   assert.deepEqual(unexpected, []);

@@ -138,7 +138,8 @@ test("changed settings apply immediately, and the URL reproduces the page", asyn
   await page.locator("#crash-share").fill("20");
   await page.click("#beside");
   await page.fill("#cut-from", "2");
-  await page.fill("#cut-to", "4");
+  await page.keyboard.press("Tab");
+  await page.keyboard.type("4");
   await page.locator("#cut-to").blur();
   await until(async () => /cut=2\.\.4/.test(page.url()), () => page.url());
   await waitForRuns(page, 2);
@@ -199,6 +200,19 @@ test("a change of protocol keeps the crash where it applies, reports its side ef
   assert.match(await notice(page), /^The preset has replaced all your settings/);
   assert.equal(new URL(page.url()).search, "?preset=average");
   assertNoErrors(page);
+});
+
+test("a change of protocol keeps the parameters that mean the same", async () => {
+  const page = await ready({ setup: "push:k=7,sync-every=5", nodes: "30", loss: "5" });
+  await page.selectOption("#setup-protocol", { label: "direct mail" });
+  assert.match(await notice(page), /^Removed .*: exchange=push, k=7\. Kept: nodes 30, loss 5%, sync-every 5\.$/);
+  await page.locator(".command", { hasText: "mail:sync-every=5" }).waitFor();
+  assertNoErrors(page);
+});
+
+test("one cycle is singular", async () => {
+  const page = await ready({ setup: "mail", nodes: "4" });
+  assert.match(await page.textContent(".outcome"), /after 1 cycle\b/);
 });
 
 test("a control that changes another setting reports it", async () => {

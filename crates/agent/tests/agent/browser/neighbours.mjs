@@ -26,6 +26,8 @@ test("each node is alive in its neighbours' views, and an event follows their li
   const caption = () => page.locator("#caption").textContent();
   await until(async () => /24 of 24 nodes/.test(await caption()), caption);
   await shot(page, "neighbours");
+  await page.hover("#controls >> text=Restart");
+  assert.match(await page.textContent(".faults .command"), /^bruit agent .* --membership partial$/);
   // Features that need full membership are hidden.
   assert.equal(await page.locator("#control-key").isVisible(), false);
   assert.deepEqual(await page.locator("nav a:visible").allTextContents(), ["Cluster", "Charts"]);
