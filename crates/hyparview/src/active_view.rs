@@ -5,7 +5,7 @@ use crate::message::{Message, Priority};
 use crate::requests::Request;
 use crate::{Cx, Event, HyParView, MAX_LOST, Timer};
 use bruit_kit::Backoff;
-use bruit_proto::{Change, CloseReason, Context, Origin, PeerId, Time, mutant};
+use bruit_proto::{Change, CloseReason, Context, Origin, Path, PeerId, Time, mutant};
 
 /// An entry of the active view.
 #[derive(Debug)]
@@ -19,6 +19,8 @@ pub(crate) struct Neighbour {
     pub(crate) links: u8,
     /// The number of unanswered pings since its last message.
     pub(crate) pings: u32,
+    /// The number of pings that may be unanswered merely because of the distance: those of twice the first round trip.
+    pings_in_flight: u32,
     /// When the last ping times out.
     pub(crate) due: Time,
     /// Whether it has yet to confirm this node's new address.
@@ -29,7 +31,8 @@ pub(crate) struct Neighbour {
 #[derive(Debug)]
 pub(crate) struct Accepted {
     pub(crate) descriptor: PeerDescriptor,
-    deadline: Time,
+    /// When the acceptance was sent.
+    sent: Time,
     /// Whether a neighbour may be evicted to make room for the requester.
     may_evict: bool,
     /// The node with a free slot that the evicted neighbour is referred to.
@@ -69,9 +72,9 @@ impl HyParView {
         } else if !matches!(message, Message::Join(_) | Message::Neighbour { .. } | Message::Disconnect(_))
             && let Some(i) = self.accepted.iter().position(|accepted| accepted.descriptor.id() == peer)
         {
-            let Accepted { descriptor, may_evict, room, .. } = self.accepted.swap_remove(i);
+            let Accepted { descriptor, sent, may_evict, room } = self.accepted.swap_remove(i);
             let room = room.or_else(|| Some(descriptor.clone()));
-            self.link(cx, descriptor, may_evict, None, room);
+            self.link(cx, descriptor, Request { id: peer, sent, may_evict, to_evict: None }, room);
         }
     }
 
@@ -206,7 +209,9 @@ impl HyParView {
     pub(crate) fn schedule_timeout(&self, cx: Cx<'_, '_>) {
         let requests = self.requests.next_deadline(&self.config).into_iter();
         let pinged = self.links.iter().filter(|link| link.pings > 0).map(|link| link.due);
-        if let Some(next) = requests.chain(self.accepted.iter().map(|accepted| accepted.deadline)).chain(pinged).min() {
+        if let Some(next) =
+            requests.chain(self.accepted.iter().map(|accepted| accepted.sent + self.config.max_silence())).chain(pinged).min()
+        {
             cx.set(Timer::Answer, next.since(cx.now));
         }
     }
@@ -217,7 +222,7 @@ impl HyParView {
     /// selected at random and a new attempt is made."
     pub(crate) fn on_timeout(&mut self, cx: Cx<'_, '_>) {
         let now = cx.now;
-        self.accepted.retain(|accepted| accepted.deadline > now);
+        self.accepted.retain(|accepted| accepted.sent + self.config.max_silence() > now);
         while let Some(overdue) = self.requests.next_overdue(now, &self.config) {
             if overdue.is_contact() {
                 self.back_off(cx);
@@ -236,17 +241,23 @@ impl HyParView {
     }
 
     /// Removes and returns the request that `peer` is answering. A contact replies under its real id, not its contact id.
-    fn take_request(&mut self, peer: PeerId) -> Option<Request> {
-        let request = match self.requests.to(peer).or_else(|| self.requests.awaited_join()) {
-            Some(request) => request,
-            // A neighbour answers a request that was repeated, or that crossed its own. It is not a slow contact.
-            None if self.is_linked(peer) => return None,
-            None => self.requests.overdue_join()?,
+    fn take_request(&mut self, cx: Cx<'_, '_>, peer: PeerId, path: Path) -> Option<Request> {
+        let request = match (self.requests.to(peer), path.contact()) {
+            (Some(request), _) => request,
+            (None, Some(contact)) => self.requests.to(contact)?,
+            // A neighbour answers a request that was repeated, or that crossed its own.
+            (None, None) if self.is_linked(peer) => return None,
+            // A contact has answered from another of its addresses.
+            (None, None) => self.requests.newest_join()?,
         };
         self.requests.remove(request.id);
         if request.id.is_contact() {
-            self.join_contact = Some(request.id);
             self.seed_watch.on_contact_answer(peer);
+            if self.links.is_empty() {
+                self.join_contact = Some(request.id);
+            } else {
+                cx.notify(Event::Joined { contact: request.id });
+            }
         }
         Some(request)
     }
@@ -276,8 +287,7 @@ impl HyParView {
                 let others = self.alternatives(cx, peer);
                 return cx.reply(from.path, Message::Refuse(others));
             }
-            let deadline = cx.now + self.config.max_silence();
-            self.accepted.push(Accepted { descriptor, deadline, may_evict, room });
+            self.accepted.push(Accepted { descriptor, sent: cx.now, may_evict, room });
             self.schedule_timeout(cx);
         }
         let others = self.alternatives(cx, peer);
@@ -335,9 +345,11 @@ impl HyParView {
         sample(cx, MAX_ALTERNATIVES, self.neighbours().chain(accepted).filter(|descriptor| descriptor.id() != requester))
     }
 
-    /// Returns the index of the neighbour with the most unanswered pings, if it has more than one.
+    /// Returns the index of the neighbour with the most unanswered pings, if its distance does not explain them.
     fn unresponsive(&self) -> Option<usize> {
-        (0..self.links.len()).filter(|i| self.links[*i].pings > 1).max_by_key(|i| self.links[*i].pings)
+        (0..self.links.len())
+            .filter(|i| self.links[*i].pings > self.links[*i].pings_in_flight)
+            .max_by_key(|i| self.links[*i].pings)
     }
 
     /// Returns the index of the best neighbour to evict: the one with the most links among the newer half, with
@@ -364,9 +376,10 @@ impl HyParView {
         {
             return;
         }
-        let Some(Request { may_evict, to_evict, .. }) = self.take_request(descriptor.id()) else { return };
-        let (peer, room) = (descriptor.id(), if to_evict.is_none() { Some(descriptor.clone()) } else { None });
-        if self.link(cx, descriptor, may_evict, to_evict, room) {
+        let Some(request) = self.take_request(cx, descriptor.id(), from.path) else { return };
+        let peer = descriptor.id();
+        let room = request.to_evict.is_none().then(|| descriptor.clone());
+        if self.link(cx, descriptor, request, room) {
             let mark = self.mark(cx.now, true);
             cx.send(peer, Message::Ping(mark));
         }
@@ -378,8 +391,8 @@ impl HyParView {
     ///
     /// "If q rejects the NEIGHBOR request, the initiator will select another node from its passive view and repeat the whole
     /// procedure (without removing q from its passive view)."
-    pub(crate) fn on_refuse(&mut self, cx: Cx<'_, '_>, peer: PeerId, others: Vec<PeerDescriptor>) {
-        if self.take_request(peer).is_none() {
+    pub(crate) fn on_refuse(&mut self, cx: Cx<'_, '_>, from: Origin, peer: PeerId, others: Vec<PeerDescriptor>) {
+        if self.take_request(cx, peer, from.path).is_none() {
             return;
         }
         self.counters.refused += 1;
@@ -397,18 +410,12 @@ impl HyParView {
         }
     }
 
-    /// Adds a neighbour, and returns whether it is now in the active view.
+    /// Adds a neighbour that has answered `request`, and returns whether it is now in the active view.
     ///
     /// If the view is full and `may_evict` is set, evicts an unresponsive neighbour, or else `to_evict`, or else the best
     /// candidate. The evicted neighbour is referred to `room`.
-    fn link(
-        &mut self,
-        cx: Cx<'_, '_>,
-        descriptor: PeerDescriptor,
-        may_evict: bool,
-        to_evict: Option<PeerId>,
-        room: Option<PeerDescriptor>,
-    ) -> bool {
+    fn link(&mut self, cx: Cx<'_, '_>, descriptor: PeerDescriptor, request: Request, room: Option<PeerDescriptor>) -> bool {
+        let Request { sent, may_evict, to_evict, .. } = request;
         let peer = descriptor.id();
         if self.is_linked(peer) {
             return true;
@@ -436,9 +443,19 @@ impl HyParView {
             self.swaps_left = INITIAL_SWAPS;
         }
         let at = self.find(peer).unwrap_or_else(|at| at);
+        let pings_in_flight = 1 + (2 * cx.now.since(sent).as_nanos() / self.config.answer.as_nanos()) as u32;
         self.links.insert(
             at,
-            Neighbour { descriptor, since: cx.now, last_seen: cx.now, links: 1, pings: 0, due: cx.now, has_old_address: false },
+            Neighbour {
+                descriptor,
+                since: cx.now,
+                last_seen: cx.now,
+                links: 1,
+                pings: 0,
+                pings_in_flight,
+                due: cx.now,
+                has_old_address: false,
+            },
         );
         self.refusals = 0;
         self.counters.linked += 1;

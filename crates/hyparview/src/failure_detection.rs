@@ -3,17 +3,8 @@
 use crate::active_view::{INITIAL_SWAPS, Neighbour};
 use crate::census::is_after;
 use crate::message::{Mark, Message};
-use crate::{Cx, Event, HyParView, Timer};
+use crate::{Cx, HyParView, Timer};
 use bruit_proto::{Origin, PeerId, Time, mutant};
-
-/// An unanswered ping to a node outside the active view.
-#[derive(Debug)]
-pub(crate) struct OutsideProbe {
-    /// The pinged node. May be a contact id.
-    id: PeerId,
-    /// Whether the ping serves a join, so that its ack is reported as [`Event::Joined`].
-    is_join: bool,
-}
 
 /// The number of ticks between two probes of nodes outside the active view.
 const OUTSIDE_PROBE_TICKS: u32 = 10;
@@ -45,6 +36,7 @@ impl HyParView {
         if let Some(contact) = self.seeds.front().filter(|_| self.seed_watch.is_missing()) {
             cx.send(*contact, Message::Ping(self.mark(now, false)));
         }
+        self.probe_join_contacts(cx);
         self.ticks += 1;
         if self.ticks.is_multiple_of(OUTSIDE_PROBE_TICKS) {
             self.probe_outside(cx);
@@ -109,6 +101,7 @@ impl HyParView {
 
     pub(crate) fn on_ack(&mut self, cx: Cx<'_, '_>, from: Origin, peer: PeerId, mark: Mark) {
         self.seed_watch.on_ack(peer, mark);
+        self.on_join_probe_ack(cx, from, peer);
         if !self.update_degree(peer, mark) {
             self.on_outside_ack(cx, from, peer, mark);
         }
@@ -159,7 +152,7 @@ impl HyParView {
         if mutant("islands never look for each other") {
             return;
         }
-        if let Some(descriptor) = self.outside_probe.take().and_then(|probe| self.passive.remove(probe.id)) {
+        if let Some(descriptor) = self.outside_probe.take().and_then(|probe| self.passive.remove(probe)) {
             self.add_lost(cx, descriptor);
         }
         let turn = self.ticks / OUTSIDE_PROBE_TICKS;
@@ -167,35 +160,26 @@ impl HyParView {
             && let Some(contact) = self.seeds.pop_front()
         {
             self.seeds.push_back(contact);
-            return self.probe_contact(cx, contact, false);
+            self.outside_probe = Some(contact);
+            return cx.send(contact, Message::Ping(self.mark(cx.now, false)));
         }
         let lost = (turn % 3 == 1 && !self.lost.is_empty()).then(|| self.lost.remove(0));
         self.lost.extend(lost.clone());
         if let Some(descriptor) = lost.or_else(|| self.passive.pick(cx.rng, true, |_| false).cloned()) {
             self.add_temporary_address(cx, &descriptor);
             cx.send(descriptor.id(), Message::Ping(self.mark(cx.now, false)));
-            self.outside_probe = Some(OutsideProbe { id: descriptor.id(), is_join: false });
+            self.outside_probe = Some(descriptor.id());
         }
-    }
-
-    /// Pings a contact. If `is_join`, its ack is reported as [`Event::Joined`].
-    pub(crate) fn probe_contact(&mut self, cx: Cx<'_, '_>, contact: PeerId, is_join: bool) {
-        cx.send(contact, Message::Ping(self.mark(cx.now, false)));
-        self.outside_probe = Some(OutsideProbe { id: contact, is_join });
     }
 
     /// Handles an ack from outside the active view. An equal census means the same island; two settled ones that differ mean
     /// separate islands, which are then bridged.
     fn on_outside_ack(&mut self, cx: Cx<'_, '_>, from: Origin, peer: PeerId, mark: Mark) {
-        let Some(OutsideProbe { id, is_join }) = self.outside_probe.take_if(|probe| probe.id == peer || probe.id.is_contact())
-        else {
+        let Some(id) = self.outside_probe.take_if(|id| *id == peer || id.is_contact()) else {
             return;
         };
         if id.is_contact() && mark.links > 0 {
             self.seed_watch.on_contact_answer(peer);
-        }
-        if id.is_contact() && is_join {
-            cx.notify(Event::Joined { contact: id });
         }
         let recovered = self.lost.iter().position(|lost| lost.id() == peer).map(|i| self.lost.remove(i));
         let returned = recovered.is_some();

@@ -61,7 +61,6 @@ pub use message::{Mark, Message, Priority};
 use active_view::{Accepted, Neighbour};
 use bruit_proto::{Change, CloseReason, Context, Duration, Origin, PeerId, Peers, Protocol, Record, Rng, Time};
 use census::Census;
-use failure_detection::OutsideProbe;
 use passive_view::PassiveView;
 use requests::Requests;
 use seed_watch::SeedWatch;
@@ -148,7 +147,10 @@ pub struct HyParView {
     join_contact: Option<PeerId>,
     /// Peers that stopped answering. They are pinged periodically, so that a partition can heal.
     lost: Vec<PeerDescriptor>,
-    outside_probe: Option<OutsideProbe>,
+    /// The node or contact outside the active view that was pinged last, until it answers.
+    outside_probe: Option<PeerId>,
+    /// The contacts that a node with neighbours was asked to join, each with the time until which it is pinged.
+    join_probes: Vec<(PeerId, Time)>,
     ticks: u32,
     /// The number of link swaps still to make, one per shuffle.
     swaps_left: u8,
@@ -183,6 +185,7 @@ impl HyParView {
             join_contact: None,
             lost: Vec::new(),
             outside_probe: None,
+            join_probes: Vec::new(),
             ticks: 0,
             swaps_left: 0,
             census: Census::new(record.id()),
@@ -229,6 +232,7 @@ impl HyParView {
         let rooms = self.accepted.iter().filter_map(|accepted| accepted.room.as_ref());
         let lists = self.links.capacity() * size_of::<Neighbour>()
             + self.requests.memory()
+            + self.join_probes.capacity() * size_of::<(PeerId, Time)>()
             + self.accepted.capacity() * size_of::<Accepted>()
             + self.lost.capacity() * size_of::<PeerDescriptor>()
             + (self.seeds.capacity() + self.temporary_addresses.capacity() + self.shuffled.capacity()) * size_of::<PeerId>();
@@ -351,7 +355,7 @@ impl Protocol for HyParView {
             Message::ForwardJoin(descriptor, hops_left) => self.on_forward_join(cx, peer, descriptor, hops_left),
             Message::Neighbour { card: descriptor, priority, room } => self.on_neighbour(cx, from, descriptor, priority, room),
             Message::Accept(descriptor, others) => self.on_accept(cx, from, descriptor, others),
-            Message::Refuse(others) => self.on_refuse(cx, peer, others),
+            Message::Refuse(others) => self.on_refuse(cx, from, peer, others),
             Message::Disconnect(room) => self.on_disconnect(cx, peer, room),
             Message::Ping(mark) => self.on_ping(cx, from, peer, mark),
             Message::Ack(mark) => self.on_ack(cx, from, peer, mark),

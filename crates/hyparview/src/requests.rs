@@ -44,14 +44,9 @@ impl Requests {
         self.overdue.iter().chain(&self.awaited).rfind(|request| request.id == id).copied()
     }
 
-    /// Returns the oldest join that holds a slot.
-    pub(crate) fn awaited_join(&self) -> Option<Request> {
-        self.awaited.iter().find(|request| request.id.is_contact()).copied()
-    }
-
-    /// Returns the newest overdue join.
-    pub(crate) fn overdue_join(&self) -> Option<Request> {
-        self.overdue.iter().rfind(|request| request.id.is_contact()).copied()
+    /// Returns the newest request to any contact.
+    pub(crate) fn newest_join(&self) -> Option<Request> {
+        self.overdue.iter().chain(&self.awaited).rfind(|request| request.id.is_contact()).copied()
     }
 
     /// Removes all requests to `id`.

@@ -3,8 +3,8 @@
 use crate::config::Config;
 use crate::descriptor::PeerDescriptor;
 use crate::message::{MAX_DESCRIPTOR_BYTES, Message, Priority};
-use crate::{Cx, HyParView, MAX_SEEDS, Timer};
-use bruit_proto::{Context, Origin, PeerId, Wire};
+use crate::{Cx, Event, HyParView, MAX_SEEDS, Timer};
+use bruit_proto::{CloseReason, Context, Origin, PeerId, Wire};
 
 /// The maximum number of joins answered per tick. At 200 bytes per reply this is 25 kB.
 const MAX_JOINS_PER_TICK: u32 = 128;
@@ -25,8 +25,39 @@ impl HyParView {
         (self.refusals, self.retry_at) = (0, cx.now);
         if self.links.is_empty() {
             self.send_join(cx);
-        } else if let Some(contact) = contacts.first() {
-            self.probe_contact(cx, *contact, true);
+        } else {
+            let deadline = cx.now + self.config.max_silence();
+            self.join_probes.retain(|(contact, _)| !contacts.contains(contact));
+            self.join_probes.extend(contacts.iter().map(|contact| (*contact, deadline)));
+            self.join_probes.truncate(MAX_SEEDS);
+            self.probe_join_contacts(cx);
+        }
+    }
+
+    /// Pings the contacts that a node with neighbours was asked to join, and reports those that have stayed silent.
+    pub(crate) fn probe_join_contacts(&mut self, cx: Cx<'_, '_>) {
+        let now = cx.now;
+        for (contact, _) in self.join_probes.extract_if(.., |(_, deadline)| *deadline <= now) {
+            cx.notify(Event::JoinFailed { contact, why: CloseReason::Late });
+        }
+        for (contact, _) in &self.join_probes {
+            cx.send(*contact, Message::Ping(self.mark(now, false)));
+        }
+    }
+
+    /// Reports a join if an ack comes from one of those contacts. The ack then also shows whether it is on another island.
+    pub(crate) fn on_join_probe_ack(&mut self, cx: Cx<'_, '_>, from: Origin, peer: PeerId) {
+        let is_outside = !self.is_linked(peer);
+        let is_answered = |contact: PeerId| match from.path.contact() {
+            Some(source) => source == contact,
+            // An ack that nothing else explains comes from another address of a contact.
+            None => is_outside && self.outside_probe != Some(peer),
+        };
+        let Some(i) = self.join_probes.iter().position(|(contact, _)| is_answered(*contact)) else { return };
+        let (contact, _) = self.join_probes.remove(i);
+        cx.notify(Event::Joined { contact });
+        if is_outside {
+            self.outside_probe = Some(contact);
         }
     }
 

@@ -110,10 +110,17 @@ impl AddressBook {
         }
     }
 
-    /// Returns the reply path for a datagram: the sender's id if that resolves to `from`, or else a numbered reply address.
+    /// Returns the reply path for a datagram.
     pub(crate) fn path(&mut self, sender: PeerId, from: SocketAddr) -> Path {
+        let path = Path::new(self.route(sender, from), None);
+        let contact = self.extra.iter().flat_map(|extra| &extra.contacts).find(|(_, address)| *address == from);
+        contact.map_or(path, |(contact, _)| path.via_contact(*contact))
+    }
+
+    /// Returns the route of a reply: the sender's id if that resolves to `from`, or else a numbered reply address.
+    fn route(&mut self, sender: PeerId, from: SocketAddr) -> u64 {
         if self.find(sender) == Some(from) {
-            return Path::new(sender.0, None);
+            return sender.0;
         }
         let reply_address = Destination { peer: sender, address: from };
         let extra = self.extra.get_or_insert_default();
@@ -130,7 +137,7 @@ impl AddressBook {
                 extra.reply_addresses.len() - 1
             }
         };
-        Path::new(REPLY_ADDRESS_BIT | (extra.evicted + index as u64), None)
+        REPLY_ADDRESS_BIT | (extra.evicted + index as u64)
     }
 
     /// Returns the destination of a reply on `path`, or `None` if its entry has been removed.

@@ -342,8 +342,9 @@ impl<P: Protocol> Harness<P> {
         match due {
             Due::Packet { from, to, messages } => {
                 let Some(i) = self.live(to) else { return };
+                let contact = self.index(from).map_or(PeerId::NONE, |site| PeerId::contact(site.into()));
                 for message in messages {
-                    let origin = Origin { peer: Some(from), path: Path::new(from.0, None) };
+                    let origin = Origin { peer: Some(from), path: Path::new(from.0, None).via_contact(contact) };
                     self.turn(i, |p, cx| p.on_message(cx, origin, message));
                 }
             }

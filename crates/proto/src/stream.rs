@@ -46,17 +46,26 @@ pub enum Outlet {
 }
 
 /// The return path of a received message. To a protocol it is opaque, except for the stream it may refer to.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Eq)]
 pub struct Path {
     route: u64,
     stream: Option<StreamId>,
     group: bool,
+    /// [`PeerId::NONE`] unless the message came from the address of a contact.
+    contact: PeerId,
+}
+
+/// A path stays the same when its address becomes a contact, or ceases to be one.
+impl PartialEq for Path {
+    fn eq(&self, other: &Path) -> bool {
+        self.route == other.route && self.stream == other.stream && self.group == other.group
+    }
 }
 
 impl Path {
     /// Creates a path, for use by nodes and harnesses. The meaning of `route` is up to the caller.
     pub const fn new(route: u64, stream: Option<StreamId>) -> Path {
-        Path { route, stream, group: false }
+        Path { route, stream, group: false, contact: PeerId::NONE }
     }
 
     /// Marks the path as that of an IP multicast datagram, which other nodes on the link also received.
@@ -68,6 +77,18 @@ impl Path {
     /// Returns whether the message arrived by IP multicast. A reply still goes to the sender only.
     pub const fn is_group(self) -> bool {
         self.group
+    }
+
+    /// Marks the path as that of a datagram from the address of `contact`.
+    #[must_use]
+    pub const fn via_contact(self, contact: PeerId) -> Path {
+        Path { contact, ..self }
+    }
+
+    /// Returns the contact from whose address a datagram came, if that is known. A contact answers under its real id, and a host
+    /// with several addresses may answer from another one.
+    pub fn contact(self) -> Option<PeerId> {
+        (self.contact != PeerId::NONE).then_some(self.contact)
     }
 
     /// Returns the `route` that was passed to [`new`](Path::new).

@@ -130,6 +130,7 @@ impl JoinFailures {
         self.any_unreachable |= mismatch.is_none();
         self.seeds.push(match mismatch {
             Some(mismatch) => format!("{contact} (it {mismatch})"),
+            None if why == CloseReason::Late => format!("{contact} (no answer)"),
             None => format!("{contact} ({})", format!("{why:?}").to_lowercase()),
         });
     }

@@ -56,18 +56,27 @@ fn partition_heals_on_slow_links() {
     }
 }
 
+/// Joins `site` through `contact`, and returns whether the first result for that contact is a success.
+fn joins(cluster: &mut Cluster, site: u32, contact: u32) -> bool {
+    cluster.net.events(site);
+    cluster.join(site, contact);
+    cluster.run(5);
+    let contact = PeerId::contact(contact.into());
+    let results = [Event::Joined { contact }, Event::JoinFailed { contact, why: CloseReason::Late }];
+    cluster.net.events(site).into_iter().find(|event| results.contains(event)).expect("a result") == results[0]
+}
+
 #[test]
-fn join_fails_only_if_the_contact_stays_silent() {
-    let contact = PeerId::contact(1);
-    let first_result = |cluster: &mut Cluster, site| {
-        cluster.join(site, 1);
-        cluster.run(4);
-        cluster.net.events(site).into_iter().find(|event| !matches!(event, Event::Peer { .. }))
-    };
-    for delay in DELAYS {
-        let mut cluster = cluster(3, 1, delay);
-        assert_eq!(first_result(&mut cluster, 2), Some(Event::Joined { contact }), "{delay:?}");
-        cluster.net.kill(1);
-        assert_eq!(first_result(&mut cluster, 3), Some(Event::JoinFailed { contact, why: CloseReason::Late }), "{delay:?}");
+fn join_fails_if_and_only_if_the_contact_stays_silent() {
+    for delay in [(1, 2)].into_iter().chain(DELAYS) {
+        let mut cluster = cluster(4, 1, delay);
+        cluster.net.kill(4);
+        assert!(!joins(&mut cluster, 2, 4), "{delay:?}: without neighbours");
+        assert!(joins(&mut cluster, 2, 1), "{delay:?}: while the dead contact is still retried");
+        assert!(joins(&mut cluster, 2, 1), "{delay:?}: through a neighbour");
+        assert!(!joins(&mut cluster, 2, 4), "{delay:?}: with neighbours");
+        assert!(joins(&mut cluster, 2, 3), "{delay:?}: through another island");
+        cluster.run(60);
+        assert_eq!(cluster.islands(), [3], "{delay:?}");
     }
 }

@@ -16,7 +16,7 @@ use bruit_lab::experiment::{Horizon, Runnable, Setup};
 use bruit_lab::sweep::{Cell, Row, Sweep};
 use file::SweepFile;
 use serde_json::json;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io::{ErrorKind, Write, stdout};
 use std::path::Path;
 use std::process::ExitCode;
@@ -29,22 +29,12 @@ pub(crate) fn run(options: &SweepOptions, format: Format) -> Result<ExitCode> {
     let sweep = create(options)?;
     let threads = options.threads.map_or_else(threads, usize::from).min(sweep.runs_in(options.shard).len());
     memory::ensure_fits(sweep.cells().iter().map(|cell| (&cell.setup, &cell.experiment)), threads);
-    warn_about_root_crashes(&sweep);
     match &options.to {
         Some(path) => to_file(&sweep, options, threads, path),
         None => match to_stdout(&sweep, options, threads, format) {
             Err(error) if is_broken_pipe(&error) => Ok(ExitCode::SUCCESS),
             done => done.context("cannot write to standard output").map(|()| ExitCode::SUCCESS),
         },
-    }
-}
-
-/// Prints each distinct caveat of the cells that have a root crash.
-fn warn_about_root_crashes(sweep: &Sweep) {
-    let cells = sweep.cells().iter().filter(|cell| cell.experiment.has_root_crash());
-    let caveats = cells.filter_map(|Cell { setup, experiment }| Runnable::new(setup, experiment).ok()?.caveat(experiment));
-    for caveat in caveats.collect::<BTreeSet<_>>() {
-        eprintln!("bruit: {caveat}");
     }
 }
 
