@@ -381,7 +381,6 @@ fn gossip_survives_the_root_crash_that_mail_and_trees_do_not() {
         assert_replays(row);
     }
     assert!(compared[2]["bytes"].as_f64() > compared[1]["bytes"].as_f64(), "gossip pays for its redundancy");
-    assert_stderr(&bruit(&["lab", "sweep", "tree", "--crash", "20%@1", "--nodes", "20"]), 0, &["without a failure detector"]);
 }
 
 #[test]

@@ -137,7 +137,7 @@ impl Runnable {
         match experiment.crash? {
             Crash::Root { .. } if !tree.has_repair() => None,
             _ => Some(
-                "this tree runs without a failure detector, so nodes below a crashed one stay unreachable with any repair mode; \
+                "this tree runs without a failure detector, so no repair mode replaces the copies that a crashed node has not sent; \
                  `events:spread=tree` runs full-stack nodes, where membership reports the crash",
             ),
         }

@@ -182,13 +182,13 @@ fn under_churn_anti_entropy_reaches_joiners_but_wastes_messages() {
     }
 }
 
-/// 1 + 4 + 16 + 64 + 256 exceeds 300 nodes, so the tree has four hops, plus one where the ids do not divide evenly.
+/// 1 + 4 + 16 + 64 + 256 exceeds 300 nodes, so the tree has four hops.
 #[test]
 fn tree_depth_follows_fan_out_and_repair_recovers_losses() {
     let (_, first) = rounds("tree:fan-out=4", &Experiment { seed: 300, ..FAULT_FREE });
-    assert_eq!((first.residue, first.traffic, first.last, first.over), (0.0, 299.0 / 300.0, 5.0, true));
+    assert_eq!((first.residue, first.traffic, first.last, first.over), (0.0, 299.0 / 300.0, 4.0, true));
     let (_, quiet) = rounds("tree:fan-out=4", &FAULT_FREE);
-    assert!(quiet.residue == 0.0 && (4.0..=6.0).contains(&quiet.last), "origin in the middle of the id range: {quiet:?}");
+    assert!(quiet.residue == 0.0 && quiet.last == 4.0, "origin in the middle of the id range: {quiet:?}");
     let lossy = Experiment { loss_ppm: 100_000, ..FAULT_FREE };
     let (_, bare) = rounds("tree:fan-out=4", &lossy);
     assert!(bare.residue > 0.1 && bare.over, "{bare:?}");
