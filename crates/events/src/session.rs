@@ -179,8 +179,10 @@ impl<S: Spread> Events<S> {
 
     pub(crate) fn on_closed(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, reason: CloseReason) {
         let Some(session) = self.sessions.closed(cx.now, stream, cx.rng) else { return };
+        // A session that the peer has refused also closes normally.
+        let is_complete = reason == CloseReason::Done && session.has_peer_responded();
         // The peer may have sent further events meanwhile, so the session does not show that its own are complete.
-        if reason == CloseReason::Done && session.transferred && session.state.lacking.is_empty() {
+        if is_complete && session.transferred && session.state.lacking.is_empty() {
             self.on_caught_up(cx, None);
         }
         if session.is_outbound() {

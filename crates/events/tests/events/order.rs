@@ -174,6 +174,52 @@ fn events_of_an_earlier_process_are_replayed_on_request() {
     assert_eq!(delivered.iter().map(is_replayed).collect::<Vec<_>>(), [true, true, false]);
 }
 
+/// Restarts node 1, which has delivered `v1` and `v2`, and hands it `v3` while it knows this many members.
+fn returning_with_the_newest_event(members: u32) -> Cluster {
+    let mut cluster = Cluster::new(2, 1, 0);
+    cluster.restart_from_disk(1, 30);
+    cluster.run(3);
+    cluster.publish(2, "v1");
+    cluster.publish(2, "v2");
+    cluster.run(1);
+    assert_eq!(cluster.delivered(1), ["v1", "v2"]);
+    cluster.net.kill(1);
+    cluster.publish(2, "v3");
+    cluster.run(30);
+    let restored = Restored::new(cluster.net.disk(1).clone()).part::<InEvents>();
+    let mut node = Node::new(PeerId(1), 1, 31, Config::default());
+    node.events = node.events.with_persistence(&restored).with_marks();
+    cluster.net.restart(1, node);
+    let event = cluster.events(2).store().iter().find(|event| &*event.name == "v3").expect("the event is stored").clone();
+    let from = Origin { peer: Some(PeerId(2)), path: Path::new(2, None) };
+    cluster.net.turn(1, |node, cx| {
+        node.member_limit = Some(members);
+        node.in_events(cx, |events, cx| events.on_message(cx, from, Message::Event { age: 0, hop: 1, event }));
+        node.member_limit = None;
+    });
+    cluster
+}
+
+#[test]
+fn event_that_arrives_before_the_first_member_waits_for_the_replays() {
+    let mut cluster = returning_with_the_newest_event(1);
+    cluster.run(5);
+    assert_eq!(cluster.delivered(1), ALL_VERSIONS);
+}
+
+/// Of two sessions that cross, the one of the lower id is refused.
+#[test]
+fn refused_session_does_not_end_the_wait_for_the_replays() {
+    let mut cluster = returning_with_the_newest_event(2);
+    for (node, peer) in [(1, 2), (2, 1)] {
+        cluster.net.turn(node, |node, cx| node.in_events(cx, |events, cx| events.sync_with(cx, PeerId(peer))));
+        cluster.net.run(Duration::from_millis(3));
+    }
+    cluster.run(5);
+    assert_eq!(cluster.events(2).counters().turned_away, 1);
+    assert_eq!(cluster.delivered(1), ALL_VERSIONS);
+}
+
 /// All windows are empty, so the Lamport times that the returning node lacks belong to no event any more.
 #[test]
 fn times_that_nobody_can_supply_delay_no_event() {
