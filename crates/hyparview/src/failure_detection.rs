@@ -101,7 +101,7 @@ impl HyParView {
 
     pub(crate) fn on_ack(&mut self, cx: Cx<'_, '_>, from: Origin, peer: PeerId, mark: Mark) {
         self.seed_watch.on_ack(peer, mark);
-        self.on_join_probe_ack(cx, from, peer);
+        self.on_join_probe_ack(cx, from, peer, mark);
         if !self.update_degree(peer, mark) {
             self.on_outside_ack(cx, from, peer, mark);
         }

@@ -2,7 +2,7 @@
 
 use crate::config::Config;
 use crate::descriptor::PeerDescriptor;
-use crate::message::{MAX_DESCRIPTOR_BYTES, Message, Priority};
+use crate::message::{MAX_DESCRIPTOR_BYTES, Mark, Message, Priority};
 use crate::{Cx, Event, HyParView, MAX_SEEDS, Timer};
 use bruit_proto::{CloseReason, Context, Origin, PeerId, Wire};
 
@@ -45,8 +45,9 @@ impl HyParView {
         }
     }
 
-    /// Reports a join if an ack comes from one of those contacts. The ack then also shows whether it is on another island.
-    pub(crate) fn on_join_probe_ack(&mut self, cx: Cx<'_, '_>, from: Origin, peer: PeerId) {
+    /// Reports a join if an ack comes from one of those contacts. If its census differs, it may be on another island, and the
+    /// two link at once.
+    pub(crate) fn on_join_probe_ack(&mut self, cx: Cx<'_, '_>, from: Origin, peer: PeerId, mark: Mark) {
         let is_outside = !self.is_linked(peer);
         let is_answered = |contact: PeerId| match from.path.contact() {
             Some(source) => source == contact,
@@ -58,6 +59,9 @@ impl HyParView {
         cx.notify(Event::Joined { contact });
         if is_outside {
             self.outside_probe = Some(contact);
+            if (mark.epoch, mark.digest) != (self.census.epoch, self.census.digest()) {
+                self.bridge_islands(cx, from, peer);
+            }
         }
     }
 

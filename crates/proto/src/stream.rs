@@ -46,20 +46,13 @@ pub enum Outlet {
 }
 
 /// The return path of a received message. To a protocol it is opaque, except for the stream it may refer to.
-#[derive(Clone, Copy, Debug, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Path {
     route: u64,
     stream: Option<StreamId>,
     group: bool,
     /// [`PeerId::NONE`] unless the message came from the address of a contact.
     contact: PeerId,
-}
-
-/// A path stays the same when its address becomes a contact, or ceases to be one.
-impl PartialEq for Path {
-    fn eq(&self, other: &Path) -> bool {
-        self.route == other.route && self.stream == other.stream && self.group == other.group
-    }
 }
 
 impl Path {

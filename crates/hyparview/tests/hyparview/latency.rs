@@ -80,3 +80,12 @@ fn join_fails_if_and_only_if_the_contact_stays_silent() {
         assert_eq!(cluster.islands(), [3], "{delay:?}");
     }
 }
+
+#[test]
+fn join_links_two_clusters_before_their_censuses_have_settled() {
+    let mut cluster = cluster(4, 1, (300, 500));
+    cluster.join(2, 1);
+    assert!(joins(&mut cluster, 4, 3));
+    assert!(joins(&mut cluster, 2, 3));
+    assert_eq!(cluster.islands(), [4]);
+}
