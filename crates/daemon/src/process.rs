@@ -6,6 +6,8 @@ use anyhow::{Context, Result};
 use rustix::param::{clock_ticks_per_second, page_size};
 use rustix::process::{Resource, getrlimit};
 use rustix::time::{ClockId, clock_gettime};
+use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::fs::read_to_string;
 use std::time::Duration;
 
@@ -107,17 +109,30 @@ pub fn open_files() -> Result<usize> {
     Ok(std::fs::read_dir("/proc/self/fd").context("open files can only be counted on Linux")?.count())
 }
 
-/// Returns the total CPU time of all threads of a process, with nanosecond resolution. Linux only.
-pub fn on_cpu(process: u32) -> Result<Duration> {
-    let threads = std::fs::read_dir(format!("/proc/{process}/task")).context("CPU time can only be measured on Linux")?;
-    let mut all = Duration::ZERO;
-    for thread in threads {
-        let stat =
-            read_to_string(thread?.path().join("schedstat")).context("this kernel does not provide scheduler statistics")?;
-        let nanos = stat.split(' ').next().and_then(|f| f.parse().ok()).context("cannot parse schedstat")?;
-        all += Duration::from_nanos(nanos);
+/// The CPU time of each thread of a process, with nanosecond resolution. Linux only.
+#[derive(Debug)]
+pub struct ThreadTimes(BTreeMap<OsString, Duration>);
+
+impl ThreadTimes {
+    /// Reads the current times.
+    pub fn of(process: u32) -> Result<ThreadTimes> {
+        let threads = std::fs::read_dir(format!("/proc/{process}/task")).context("CPU time can only be measured on Linux")?;
+        let mut times = BTreeMap::new();
+        for thread in threads {
+            let thread = thread?;
+            // The thread may have just ended.
+            let Ok(stat) = read_to_string(thread.path().join("schedstat")) else { continue };
+            let nanos = stat.split(' ').next().and_then(|f| f.parse().ok()).context("cannot parse schedstat")?;
+            times.insert(thread.file_name(), Duration::from_nanos(nanos));
+        }
+        anyhow::ensure!(!times.is_empty(), "this kernel does not provide scheduler statistics");
+        Ok(ThreadTimes(times))
     }
-    Ok(all)
+
+    /// Returns the CPU time that the threads which still exist have used since `earlier`.
+    pub fn since(&self, earlier: &ThreadTimes) -> Duration {
+        self.0.iter().map(|(thread, time)| time.saturating_sub(earlier.0.get(thread).copied().unwrap_or_default())).sum()
+    }
 }
 
 /// Returns the resident memory of a process and the anonymous (not file-backed) part of it, in MiB. Linux only.
@@ -151,5 +166,13 @@ mod tests {
         let pages = super::resident_in(&format!("/proc/{}/statm", cat.id())).expect("/proc") >> 10;
         cat.wait().expect("cat exits when its input is closed");
         assert!(pages > kib / 2 && pages < kib * 2, "{pages} KiB in pages, {kib} KiB");
+    }
+
+    #[test]
+    fn a_thread_that_ends_does_not_reduce_the_cpu_time() {
+        use super::{Duration, OsString, ThreadTimes};
+        let thread = |id: &str, seconds| (OsString::from(id), Duration::from_secs(seconds));
+        let earlier = ThreadTimes([thread("1", 5), thread("2", 9)].into());
+        assert_eq!(ThreadTimes([thread("1", 6), thread("3", 2)].into()).since(&earlier), Duration::from_secs(3));
     }
 }

@@ -136,9 +136,10 @@ async fn idle(options: &BenchAgentOptions, bar: &ProgressBar) -> Result<Idle> {
     let (child, joined_ms) = start_agent(&workspace, &nodes).await?;
     sleep(SETTLE_TIME).await;
     step(bar, "idle");
-    let (start, used) = (Instant::now(), process::on_cpu(child.id())?);
+    let start = Instant::now();
+    let used = process::ThreadTimes::of(child.id())?;
     sleep(options.idle).await;
-    let cpu = process::on_cpu(child.id())? - used;
+    let cpu = process::ThreadTimes::of(child.id())?.since(&used);
     let cpu_us_per_s = cpu.as_micros() as f64 / start.elapsed().as_secs_f64();
     let (rss_mib, anonymous_mib) = process::memory_mib(child.id())?;
     Ok(Idle { joined_ms, rss_mib, anonymous_mib, cpu_us_per_s })

@@ -50,10 +50,10 @@ pub(super) async fn blocking(cluster: &mut Cluster, count: u16, span: Duration, 
     sleep(ARRIVAL_TIME).await;
     let agent = cluster.agents.id(QUERIED);
     let start = Instant::now();
-    let before = process::on_cpu(agent)?;
+    let before = process::ThreadTimes::of(agent)?;
     sleep(span).await;
     sample
-        .record("waiting_cpu_percent", 100.0 * process::on_cpu(agent)?.saturating_sub(before).div_duration_f64(start.elapsed()));
+        .record("waiting_cpu_percent", 100.0 * process::ThreadTimes::of(agent)?.since(&before).div_duration_f64(start.elapsed()));
     if let Some(early) = waiting.try_join_next() {
         early??;
         bail!("a blocking query has returned although nothing has changed");
