@@ -35,6 +35,8 @@ pub struct Node<P: Protocol> {
     /// When the protocol was last notified of a pause. Lateness is measured from this time at the earliest, so that one pause
     /// is not reported twice.
     pause_reported_at: Time,
+    /// The part of the monotonic time that the machine has spent suspended.
+    suspended: Duration,
 }
 
 impl<P: Protocol> Node<P> {
@@ -241,6 +243,7 @@ where
             outer,
             wall: Wall(0),
             pause_reported_at: Time::ZERO,
+            suspended: Duration::ZERO,
         }
     }
 
@@ -462,11 +465,19 @@ where
         self.settle();
     }
 
+    /// Reports that the machine was suspended for `span`, which `now` includes. Call it before any other input.
+    ///
+    /// The protocol sees a pause. Encryption sees clocks that have diverged, because a hibernated machine may have been copied.
+    pub fn resume(&mut self, now: Now, span: Duration) {
+        self.suspended += span;
+        self.enter(now);
+    }
+
     fn enter(&mut self, now: Now) {
         let late = self.deadline().map_or(Duration::ZERO, |(due, _)| now.mono.since(due.max(self.pause_reported_at)));
         self.effects.now = now.mono;
         self.wall = now.wall;
-        let clocks_diverged = self.effects.envelope.check_clocks(now.mono, now.wall);
+        let clocks_diverged = self.effects.envelope.check_clocks(now.mono - self.suspended, now.wall);
         // Report a pause on the first call after it. Otherwise a packet could be handled against timers that ran on during it.
         if late > PAUSE_THRESHOLD {
             self.pause_reported_at = now.mono;

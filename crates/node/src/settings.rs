@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 /// The driver's clock readings, passed with each call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct Now {
-    /// The monotonic time.
+    /// The monotonic time. It includes the time for which the machine was [suspended](crate::Node::resume).
     pub mono: Time,
     /// The wall-clock time.
     pub wall: Wall,

@@ -192,6 +192,11 @@ where
         self.hosts[i as usize].paused.is_some()
     }
 
+    /// Returns `true` if host `i` is [suspended](World::suspend).
+    pub fn is_suspended(&self, i: u32) -> bool {
+        self.hosts[i as usize].suspended_at.is_some()
+    }
+
     /// Returns the number of processes that host `i` has started.
     pub fn start_count(&self, i: u32) -> u32 {
         self.hosts[i as usize].generation
@@ -324,6 +329,27 @@ where
             slow.until = now;
         }
         host.set_alarm(&mut self.shared);
+    }
+
+    /// Suspends host `i`, like a laptop, until it [wakes](World::wake) or its process ends. Does nothing if it has no process.
+    ///
+    /// The host runs nothing, and is silent: unlike in a pause, datagrams are lost and connections are not accepted.
+    pub fn suspend(&mut self, i: u32) {
+        if self.is_up(i) && !self.is_suspended(i) {
+            self.shared.log(|| format!("{i} is suspended"));
+            self.shared.network.hosts[i as usize] = HostStatus::Gone;
+            self.hosts[i as usize].suspended_at = Some(self.monotonic(i));
+        }
+    }
+
+    /// Wakes host `i` if it is suspended. Its wall clock is right, and its node's time includes the suspend, as with the real
+    /// driver, which takes it from the boot clock.
+    pub fn wake(&mut self, i: u32) {
+        if let Some(suspended_at) = self.hosts[i as usize].suspended_at.take() {
+            self.shared.log(|| format!("{i} wakes"));
+            self.shared.network.hosts[i as usize] = HostStatus::Up;
+            self.hosts[i as usize].end_suspend(suspended_at, &mut self.shared);
+        }
     }
 
     /// Changes the port of host `i`, so that its next process has a different address.

@@ -179,6 +179,22 @@ fn clock_divergence_resets_encrypted_streams() {
     assert_eq!((w.node(1).streams(), w.log(1).last().unwrap().as_str()), (0, "1 Closed(Reset)"));
 }
 
+/// The image of a hibernated machine can be resumed twice, and the copies must not share nonces.
+#[test]
+fn suspend_starts_a_new_session_although_both_clocks_include_it() {
+    let mut w = world(2, Mode::Require, true);
+    ping(&mut w, 1, 2);
+    let hour = Duration::from_secs(3_600);
+    let mut now = w.clock();
+    now.mono = now.mono + hour;
+    now.wall = Wall(now.wall.0 + 3_600_000);
+    w.node(1).resume(now, hour);
+    w.node(1).command(now, |_, _| ());
+    w.node(2).command(now, |_, _| ());
+    assert_eq!(w.node(1).encryption_stats().unwrap().renewed, 1);
+    assert_eq!(w.node(2).encryption_stats().unwrap().renewed, 0, "a pause keeps the session");
+}
+
 #[test]
 fn a_stream_ends_when_its_key_is_removed_or_plaintext_is_no_longer_accepted() {
     let [old, new] = [7, 8].map(|byte| KeyRing::generate([byte; 32]));

@@ -11,7 +11,7 @@ use crate::clock::Clock;
 use crate::links::{GROUP, HostStatus, Uplink};
 use crate::wheel::Entry;
 use bruit_node::{Node, Now, Output};
-use bruit_proto::{Batch, PeerId, Protocol, Receipt, Rng, Wire, mix};
+use bruit_proto::{Batch, PeerId, Protocol, Receipt, Rng, Time, Wire, mix, mutant};
 use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -41,6 +41,8 @@ pub(crate) struct Host<P: Protocol> {
     pub(crate) generation: u32,
     /// The end of the current pause, in microseconds.
     pub(crate) paused: Option<u64>,
+    /// The node's time at the start of the current suspend.
+    pub(super) suspended_at: Option<Time>,
     /// The CPU model, while the host is slowed.
     pub(super) slow: Option<Slow>,
     /// Selects the outputs of the current process that take effect.
@@ -73,6 +75,7 @@ where
             traffic: Traffic::default(),
             generation: 0,
             paused: None,
+            suspended_at: None,
             slow: None,
             output_filter: None,
             rng: Rng::named(seed, PeerId(u64::from(me)), "link"),
@@ -97,6 +100,7 @@ where
     pub(crate) fn stop(&mut self, at: u64, shared: &mut Shared<P::Event>) {
         self.node = None;
         self.output_filter = None;
+        self.suspended_at = None;
         // The first pending batch may be partially written. The later ones are lost.
         if let Some((_, batch)) = self.writing.pop_front() {
             self.disk.tear(&batch, &mut self.disk_rng);
@@ -136,6 +140,21 @@ where
         result
     }
 
+    /// Continues the process after a suspend that began at its time `suspended_at`.
+    pub(super) fn end_suspend(&mut self, suspended_at: Time, shared: &mut Shared<P::Event>) {
+        let at = shared.now;
+        if mutant("suspend is not downtime") {
+            self.clock.restart(at, suspended_at.0);
+        }
+        self.turn(at, shared, |node, now| node.resume(now, now.mono.since(suspended_at)));
+        match &mut self.slow {
+            Some(slow) => slow.resume_at(at),
+            None if self.paused.is_none() => self.catch_up(at, shared),
+            None => {}
+        }
+        self.set_alarm(shared);
+    }
+
     /// Runs one bucket: processes the inputs in order, interleaved with the timers that become due.
     pub(crate) fn run_bucket(&mut self, start: u64, inputs: impl Iterator<Item = Entry<Input>>, shared: &mut Shared<P::Event>) {
         let end = start + shared.wheel.width();
@@ -144,6 +163,12 @@ where
         }
         if self.node.is_none() {
             return inputs.for_each(|entry| self.handle_without_process(entry, shared));
+        }
+        if self.suspended_at.is_some() {
+            for entry in inputs {
+                self.handle_while_suspended(entry);
+            }
+            return;
         }
         if self.paused.is_some_and(|until| until >= end) {
             inputs.for_each(|entry| self.hold(entry, shared));
@@ -238,6 +263,15 @@ where
                 refuse(&mut net, entry.from, end, &segment);
             }
             _ => {}
+        }
+    }
+
+    /// Handles an input on a suspended host. Segments that were in flight are kept, since their sender would retransmit them.
+    fn handle_while_suspended(&mut self, entry: Entry<Input>) {
+        match entry.item {
+            Input::Packet(_) | Input::Group(_) => self.traffic.unheard += 1,
+            Input::Wake | Input::Segment(_, Segment::Syn) => {}
+            Input::Segment(..) | Input::Retry(_) | Input::Stored { .. } => self.held.push_back(entry),
         }
     }
 

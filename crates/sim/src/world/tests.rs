@@ -241,6 +241,25 @@ fn paused_node_detects_the_pause_and_receives_buffered_input() {
 }
 
 #[test]
+fn suspended_host_is_silent_and_wakes_as_from_a_pause() {
+    let mut world = world(2, 1, Links::default());
+    world.run(seconds(1));
+    let before = world.traffic(1);
+    let suspended_at = world.monotonic(1);
+    world.suspend(1);
+    stream_numbers(&mut world, 10, Class::Bulk, seconds(60));
+    world.run(Duration::from_millis(30_500));
+    assert_eq!(world.traffic(1).packets, before.packets);
+    assert!(!world.protocol(0).log.iter().any(|line| line == "Opened"));
+    world.wake(1);
+    assert_eq!(world.traffic(1).heard, before.heard, "no datagram was buffered");
+    assert_eq!(world.monotonic(1).since(suspended_at).as_secs(), 30);
+    assert!(world.protocol(1).log.iter().any(|line| line == "paused for 30 s"), "{:?}", world.protocol(1).log);
+    world.run(seconds(1));
+    assert!(world.traffic(1).heard > before.heard && world.traffic(1).packets > before.packets + 1);
+}
+
+#[test]
 fn restart_recovers_from_a_torn_write() {
     let (mut torn, mut intact) = (0, 0);
     for seed in 0..40 {
