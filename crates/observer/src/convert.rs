@@ -30,7 +30,7 @@ pub fn member(member: &Member, now: Time) -> api::Member {
         addresses: addresses(&member.record),
         tags: tags(member.record.tags()),
         incarnation: member.incarnation,
-        since_ms: now.since(member.since).as_millis() as u64,
+        since_ms: member.status_age(now).as_millis() as u64,
         rtt: None,
     }
 }

@@ -52,7 +52,7 @@ fn read_view(full: &Full, now: Time) -> View {
         record: Arc::clone(&m.record),
         status: m.status,
         incarnation: m.incarnation,
-        since: now.since(m.since),
+        since: m.status_age(now),
         by: swim.accusers(m.id()).to_vec(),
         phi: full.state().and_then(|state| state.phi(m.id(), now)),
     };

@@ -4,6 +4,7 @@ use crate::broadcast_queue::BroadcastQueue;
 use crate::join::Join;
 use crate::leave::Leave;
 use crate::maintenance::Isolation;
+use crate::missing::AbsentMembers;
 use crate::pacing::Pacing;
 use crate::pause_check::PauseChecks;
 use crate::persistence::Persistence;
@@ -28,6 +29,7 @@ pub(crate) struct ActiveState {
     pub(crate) ping_relays: PingRelays,
     pub(crate) leave: Option<Leave>,
     pub(crate) persistence: Option<Persistence>,
+    pub(crate) absent: AbsentMembers,
     pub(crate) isolation: Isolation,
     pub(crate) pacing: Pacing,
     pub(crate) reachability: Reachability,
@@ -49,6 +51,7 @@ bruit_kit::idle!(ActiveState {
     ping_relays: PingRelays::FRESH,
     leave: None,
     persistence: None,
+    absent: AbsentMembers::FRESH,
     isolation: Isolation::FRESH,
     pacing: Pacing::FRESH,
     reachability: Reachability::FRESH,

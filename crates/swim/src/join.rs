@@ -7,8 +7,9 @@
 //! [`Event::JoinFailed`] for each. A node without live peers keeps retrying all contacts and restored members until it joins.
 
 use crate::member::is_far_ahead;
+use crate::missing::Cause;
 use crate::sync::{HEDGE_DELAY, IDLE_TIMEOUT};
-use crate::{Event, Message, Swim, Timer};
+use crate::{Event, Member, Message, Swim, Timer};
 use bruit_kit::Backoff;
 use bruit_proto::{Class, CloseReason, Context, Duration, Origin, PeerId, Record, Rng, StreamEvent, StreamId, Time};
 use std::collections::VecDeque;
@@ -18,6 +19,8 @@ use std::sync::Arc;
 const MAX_SEEDS: usize = 64;
 /// The maximum number of concurrent connection attempts. 256 unresponsive addresses take 8 x [`IDLE_TIMEOUT`] = 40 s.
 const MAX_ATTEMPTS: usize = 32;
+/// The number of dead members that a round tries, after all other contacts. More would delay the next round.
+const MAX_DEAD_CONTACTS: usize = MAX_ATTEMPTS / 2;
 /// The limit on concurrent attempts up to which contacts are tried again once all have been tried without an answer. TCP
 /// retransmits a lost SYN only after a second, and a new attempt avoids that wait.
 const MAX_REPEAT_ATTEMPTS: usize = 4;
@@ -231,12 +234,18 @@ impl Swim {
             None if alone => self.all_contacts(),
             None => return,
         };
+        if !untried.is_empty() {
+            // Start at a random contact, to spread the load of nodes that start together.
+            let first = cx.rng.below(untried.len() as u32) as usize;
+            untried.rotate_left(first);
+        }
+        if !explicit {
+            let dead = self.ranked(self.absent_members(Cause::Failed).filter(|member| member.has_died_earlier()), cx.now);
+            untried.splice(..0, dead.into_iter().take(MAX_DEAD_CONTACTS).rev().map(Member::id));
+        }
         if untried.is_empty() {
             return;
         }
-        // Start at a random contact, to spread the load of nodes that start together.
-        let first = cx.rng.below(untried.len() as u32) as usize;
-        untried.rotate_left(first);
         self.active.join.backing_off = false;
         self.active.join.round = Some(Box::new(Round {
             explicit,
@@ -253,9 +262,11 @@ impl Swim {
         self.connect(cx, 1);
     }
 
-    /// Returns the contacts and the restored members, interleaved.
+    /// Returns the contacts and the restored members that are not known to have died, interleaved.
     fn all_contacts(&self) -> Vec<PeerId> {
-        let (mut contacts, mut restored) = (self.active.join.contacts(), self.restored_contacts().map(crate::Member::id));
+        let mut contacts = self.active.join.contacts();
+        let stored_as_live = self.absent_members(Cause::Failed).filter(|member| !member.has_died_earlier());
+        let mut restored = stored_as_live.chain(self.absent_members(Cause::Left)).map(Member::id);
         let mut all = Vec::new();
         loop {
             let pair = (contacts.next(), restored.next());

@@ -225,9 +225,10 @@ impl Swim {
             return Err(Refused::Leaving);
         }
         let peer = PeerId::named(name);
-        let known = self.member(peer).filter(|m| m.record.name() == name && peer != self.id());
+        let known = self.member(peer).or_else(|| self.removable_absent(peer, prune));
+        let known = known.filter(|m| m.record.name() == name && peer != self.id());
         let incarnation = known.ok_or_else(|| Refused::Unknown(name.into()))?.incarnation;
-        self.promote_restored(peer);
+        self.promote_absent(peer, prune);
         let clock = self.active.clock.tick();
         let has_left_itself = self.members.get(peer).is_some_and(|m| m.status == Status::Left && !m.is_removed_here);
         self.mark_left(cx, None, peer, incarnation, (clock, prune));

@@ -16,8 +16,8 @@
 //! * **Tolerance of pauses.** A member whose host accepts connections stays suspect for longer (`pause_check`).
 //! * **Direct refutation.** A suspect replies directly to its accuser. A member that is listed as dead or left and still sends
 //!   pings receives its own tombstone, so that it can refute it.
-//! * **Automatic partition healing**, however long the partition lasted. One dead member is pinged every two periods, and a
-//!   seed every minute (`maintenance`).
+//! * **Automatic partition healing**, however long the partition lasted. Dead members are pinged in turn every two periods
+//!   (`missing`), and a seed every minute (`maintenance`).
 //! * **Adaptive timeouts.** On a congested network the whole protocol slows down instead of adding traffic. If only some
 //!   peers are far away, only the probe timeout grows (`pacing`).
 //! * **Admission control.** A seed serves a bounded volume of full syncs and redirects the other joiners (`admission`).
@@ -31,7 +31,8 @@
 //! | `verdict` | checking the deaths that other members declare |
 //! | `sync`, `join`, `admission` | stream sessions: delta sync and both sides of a join |
 //! | `leave` | graceful and forced leave |
-//! | `maintenance` | periodic work: reconnecting, seeds, tombstone expiry, and recovery from long pauses |
+//! | `missing` | remembering and calling the members that are gone without having left |
+//! | `maintenance` | periodic work: seeds, tombstone expiry, and recovery from long pauses |
 //! | `reachability` | detection of blocked UDP and of a wrong advertised address |
 //! | `tcp_fallback` | membership with peers that answer only over TCP |
 //! | `record_check` | confirmation that given members have the local record |
@@ -54,6 +55,7 @@ mod maintenance;
 mod member;
 mod members;
 mod message;
+mod missing;
 mod notation;
 mod pacing;
 mod partial_view;
@@ -79,6 +81,7 @@ pub use deprecated::*;
 pub use member::{Member, Status, supersedes};
 pub use members::SharedView;
 pub use message::{MAX_ACCUSERS, MAX_DEPTH, MAX_FINGERPRINTS, Message, Update};
+pub use missing::{MAX_MISSING_LIST, MissingMember, call_index};
 pub use pause_check::{DEFAULT_PAUSE_TOLERANCE, MAX_PAUSE_TOLERANCE};
 pub use reachability::Unreachable;
 pub use suspicion::suspicion_timeout;
@@ -236,15 +239,15 @@ impl Swim {
         }
     }
 
-    /// Returns all known members except pruned ones: the local node first, and members restored from disk last.
+    /// Returns all known members except pruned ones: the local node first, and [restored](Member::is_restored) members last.
     pub fn members(&self) -> impl Iterator<Item = &Member> {
-        self.members.iter().filter(|m| !m.pruned).chain(self.restored())
+        self.members.iter().filter(|m| !m.pruned).chain(self.listed_absent())
     }
 
     /// Returns the member with this id, unless it is unknown or pruned.
     pub fn member(&self, peer: PeerId) -> Option<&Member> {
         let held = self.members.get(peer);
-        if held.is_some() { held.filter(|m| !m.pruned) } else { self.restored().find(|m| m.id() == peer) }
+        if held.is_some() { held.filter(|m| !m.pruned) } else { self.find_listed_absent(peer) }
     }
 
     /// Returns the local node's entry.

@@ -1,7 +1,7 @@
 use crate::active_state::ActiveState;
 use crate::member::Status;
-use crate::{Config, Event, Message, Swim, Unreachable};
-use bruit_proto::{Context, Duration, Origin, PeerId, Time, mix};
+use crate::{Config, Event, Message, Swim};
+use bruit_proto::{Context, Duration, Origin, PeerId, Time};
 
 /// The maximum number of dead and left members retained, with their addresses.
 const MAX_TOMBSTONES: usize = 4096;
@@ -27,8 +27,6 @@ pub(crate) struct Isolation {
     /// The sequence number of the last periodic ping to a seed, until it is acknowledged.
     seed_ping: Option<u32>,
     merged_with: Option<PeerId>,
-    /// The number of pings to missing members, which selects the next one.
-    missing_pings: u32,
 }
 
 bruit_kit::idle!(Isolation {
@@ -38,8 +36,7 @@ bruit_kit::idle!(Isolation {
     duplicate: Duplicate { session: 0, updates: 0 },
     mismatch: Mismatch { count: 0, since: Time::ZERO },
     seed_ping: None,
-    merged_with: None,
-    missing_pings: 0
+    merged_with: None
 });
 
 /// Tracks the datagrams that the socket buffered during a long pause.
@@ -131,8 +128,7 @@ impl Swim {
             return;
         }
         self.maintenance.at = cx.now + self.config.reconnect_every;
-        self.expire_restored(cx);
-        self.ping_dead_member(cx);
+        self.call_missing(cx);
         self.rejoin_when_alone(cx);
         let is_periodic = !self.active.join.has_unvisited();
         if let Some(seed) = self.seed_to_ping(cx) {
@@ -142,6 +138,7 @@ impl Swim {
         }
         self.verify_port(cx);
         self.reap(cx);
+        self.trim_absent(cx);
         self.update_isolation(cx);
         if !self.native() {
             self.push_pull(cx);
@@ -159,22 +156,6 @@ impl Swim {
             self.active.isolation.isolated = isolated;
             cx.notify(Event::Isolated(isolated));
         }
-    }
-
-    /// Pings a member that is dead or was removed on this node, so that the two sides of a healed partition reconnect. The members
-    /// take turns, which bounds the time until each is pinged, and each node starts with another one.
-    fn ping_dead_member(&mut self, cx: &mut Context<'_, Self>) {
-        let missing = || self.members.tombstones().filter(|m| m.is_missing()).chain(self.restored());
-        let turn = mix(self.id().0).wrapping_add(self.active.isolation.missing_pings.into());
-        let Some(index) = turn.checked_rem(missing().count() as u64) else { return };
-        let peer = missing().nth(index as usize).expect("the index is below the count").id();
-        self.active.isolation.missing_pings = self.active.isolation.missing_pings.wrapping_add(1);
-        if matches!(self.unreachable(), Some(Unreachable::Datagrams { .. })) {
-            // The ack would probably not arrive.
-            return self.reconcile(cx, peer);
-        }
-        let seq = self.next_seq();
-        cx.send(peer, Message::Ping { seq, digest: self.members.digest() });
     }
 
     /// Returns the last unknown node that answered a periodic seed ping while this node had live peers. Such an answer merges two
@@ -232,10 +213,16 @@ impl Swim {
     }
 
     /// Removes expired tombstones. This is safe because syncs pass on only members confirmed within half the tombstone time.
+    ///
+    /// A node without live peers keeps its dead members, since it may be the one that is cut off.
     fn reap(&mut self, cx: &mut Context<'_, Self>) {
-        let is_expired = |m: &&crate::Member| cx.now.since(m.since) > self.config.tombstone;
+        let keeps_dead = self.members.live_count() == 0 && self.keeps_missing_members();
+        let is_expired =
+            |m: &&crate::Member| cx.now.since(m.since) > self.config.tombstone && !(keeps_dead && m.status == Status::Dead);
         let expired: Vec<PeerId> = self.members.tombstones().filter(is_expired).map(crate::Member::id).collect();
-        expired.into_iter().for_each(|peer| self.remove_member(cx, peer));
+        for peer in expired {
+            self.remove_member(cx, peer);
+        }
     }
 
     /// Evicts the oldest tombstone if there are more than [`MAX_TOMBSTONES`].
@@ -244,15 +231,15 @@ impl Swim {
             let oldest = self.members.tombstones().min_by_key(|m| (m.since, m.id())).map(crate::Member::id);
             if let Some(peer) = oldest {
                 self.remove_member(cx, peer);
+                self.trim_absent(cx);
             }
         }
     }
 
     fn remove_member(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
-        self.members.remove(peer);
+        self.retire_tombstone(cx, peer);
         self.cease_probing(cx, peer);
         self.cancel_broadcast(peer);
-        cx.set_peer_record(peer, None);
     }
 
     /// Records that a message arrived from `peer`, whatever its status in the table.

@@ -1,7 +1,7 @@
 #[cfg(feature = "serde")]
 mod serialization;
 
-use crate::Update;
+use crate::{MissingMember, Update};
 use bruit_proto::{Duration, PeerId, Record, Time, mix, mutant};
 use std::fmt;
 use std::sync::Arc;
@@ -71,6 +71,10 @@ pub struct Member {
     /// The last round-trip time in microseconds, or [`NO_RTT`].
     rtt_micros: u32,
     rtt_measured: Time,
+    /// When the member entered the table, in seconds of the local clock.
+    added_secs: u32,
+    /// How long a restored member had been dead at `since`, in seconds. The local clock may not reach back that far.
+    earlier_secs: u32,
 }
 
 impl PartialEq for Member {
@@ -113,17 +117,37 @@ impl Member {
             live_index: u32::MAX,
             rtt_micros: NO_RTT,
             rtt_measured: now,
+            added_secs: whole_seconds(now.since(Time::ZERO)),
+            earlier_secs: 0,
         }
     }
 
-    /// Creates a member that was restored from disk.
-    pub(crate) fn restored(record: Arc<Record>, now: Time) -> Member {
-        Member { restored: true, ..Member::new(record, 0, Status::Dead, now) }
+    /// Creates a dead member that is kept outside the table.
+    pub(crate) fn absent(missing: &MissingMember, now: Time) -> Member {
+        let member = Member::new(Arc::clone(&missing.record), missing.incarnation, Status::Dead, now);
+        Member { restored: true, earlier_secs: whole_seconds(missing.age), ..member }
     }
 
-    /// Returns whether the member is known only from the state that an earlier process persisted.
+    /// Returns how long the member has had its status. Unlike [`since`](Member::since), this includes the time before the local
+    /// node started or joined, if the member is [restored](Member::is_restored).
+    pub fn status_age(&self, now: Time) -> Duration {
+        now.since(self.since) + Duration::from_secs(self.earlier_secs.into())
+    }
+
+    /// Returns whether a restored member was dead already, as opposed to live when an earlier process stored it.
+    pub(crate) fn has_died_earlier(&self) -> bool {
+        self.earlier_secs > 0
+    }
+
+    /// Returns how long the member had been in the table when its status last changed.
+    pub(crate) fn time_known(&self) -> Duration {
+        self.since.since(Time::ZERO + Duration::from_secs(self.added_secs.into()))
+    }
+
+    /// Returns whether the member is known only from a record of the past: the state that an earlier process persisted, another
+    /// node's list of missing members, or an expired tombstone.
     ///
-    /// Such a member is listed as dead until an update about it arrives, and its incarnation is unknown.
+    /// Such a member is listed as dead until an update about it arrives, and its incarnation may be unknown.
     pub fn is_restored(&self) -> bool {
         self.restored
     }
@@ -144,7 +168,7 @@ impl Member {
     }
 
     /// Returns whether the member is absent without having left of its own accord, so that it may only be unreachable.
-    pub(crate) fn is_missing(&self) -> bool {
+    pub(crate) fn may_return(&self) -> bool {
         !self.pruned && (self.status == Status::Dead || (self.status == Status::Left && self.is_removed_here))
     }
 
@@ -173,6 +197,10 @@ impl Member {
     pub(crate) fn hash(&self) -> u64 {
         if self.is_live() { fingerprint(self.id, self.incarnation, self.record.digest()) } else { 0 }
     }
+}
+
+fn whole_seconds(duration: Duration) -> u32 {
+    u32::try_from(duration.as_secs()).unwrap_or(u32::MAX)
 }
 
 /// Hashes one version of one member. The result is the same on every node.

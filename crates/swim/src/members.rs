@@ -138,6 +138,11 @@ impl Members {
         std::iter::once(self.me()).chain(base).chain(overrides)
     }
 
+    /// Returns the local node and the members that are not only in the base.
+    pub(crate) fn iter_overrides(&self) -> impl Iterator<Item = &Member> {
+        std::iter::once(self.me()).chain(self.overrides.iter().flat_map(|overrides| overrides.slots.iter().flatten()))
+    }
+
     /// Returns the number of live members, excluding the local node.
     pub(crate) fn live_count(&self) -> u32 {
         let base = self.base.roster.len();

@@ -1,15 +1,15 @@
 //! State that survives a restart: the local incarnation, the Lamport clock of intents, and members to rejoin through.
 //!
 //! Stored members are *restored* at the next start, with their current status unknown. They serve as join contacts, so a restart
-//! needs no seeds. Until an update about one arrives, it is listed as dead and pinged like other dead members. Restored members
-//! are kept outside the member table, so they are never gossiped.
+//! needs no seeds. Until an update about one arrives, it is [absent](crate::missing).
 //!
 //! A member that leaves is deleted from disk. If no live peer remains, it is marked as left instead: it is then still a join
 //! contact after a restart, but is not listed.
 
 use crate::member::Status;
 use crate::members::Members;
-use crate::{Member, Swim};
+use crate::missing::Cause;
+use crate::{Member, MissingMember, Swim};
 use bruit_proto::{
     Batch, Context, Duration, Malformed, PeerId, PersistError, Reader, Receipt, Record, Restored, Time, Wall, Wire, put_varint,
 };
@@ -21,7 +21,7 @@ use std::sync::Arc;
 const MAX_STORED: usize = 256;
 /// The entries reserved for dead members, which may be the other side of a partition that outlasts this process.
 const RESERVED_FOR_DEAD: usize = MAX_STORED / 4;
-/// A node with this many stored members finds its cluster again without any particular one.
+/// A node with this many live members on disk finds its cluster again without any particular one.
 const ENOUGH_STORED: usize = 8;
 /// How long a write of the members is worth waiting for.
 const STORE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -40,21 +40,15 @@ struct Persisted {
     members: BTreeMap<PeerId, (u64, Option<Wall>)>,
 }
 
-/// A member restored from disk about which no update has arrived yet.
-struct RestoredMember {
-    member: Member,
-    /// When the member was declared dead. If it was stored as live, when this process started.
-    dead_since: Wall,
-    /// Whether the member had left, so that it is only a join contact.
-    has_left: bool,
-}
+/// The members to store, each with its time of death if it is dead.
+type Selection = BTreeMap<PeerId, (Arc<Record>, Option<Wall>)>;
 
-/// The stored state, and the members restored from it.
+/// The stored state.
 #[derive(Default)]
 pub(crate) struct Persistence {
     persisted: Persisted,
-    /// The view from which the stored members were last selected: its digest, tombstone count and number of restored members.
-    last_view: Option<(u32, usize, usize)>,
+    /// The view from which the stored members were last selected: the digests of its live and its missing members.
+    last_view: Option<(u32, Option<u32>)>,
     /// The batch in flight, and the state to roll back to if it fails.
     in_flight: Option<(Receipt, Persisted)>,
     /// When the last batch was started, and whether the one before it failed.
@@ -62,7 +56,6 @@ pub(crate) struct Persistence {
     is_failing: bool,
     /// The records read from disk, each with its time of death if it was dead. Consumed when the node starts.
     loaded: Vec<(Arc<Record>, Option<Wall>)>,
-    restored: Vec<RestoredMember>,
 }
 
 impl Swim {
@@ -118,7 +111,8 @@ impl Swim {
         let is_stalled = persistence.in_flight.is_some() && now.since(persistence.last_write) >= STORE_TIMEOUT;
         let on_disk = &persistence.in_flight.as_ref().map_or(&persistence.persisted, |(_, before)| before).members;
         let has_peer = on_disk.get(&peer).is_some_and(|(_, dead_since)| !dead_since.is_some_and(is_left));
-        has_peer || on_disk.len() >= ENOUGH_STORED || persistence.is_failing || is_stalled
+        let has_enough = on_disk.values().filter(|(_, dead_since)| dead_since.is_none()).nth(ENOUGH_STORED - 1).is_some();
+        has_peer || has_enough || persistence.is_failing || is_stalled
     }
 
     /// Returns whether a write of the members is in flight.
@@ -141,18 +135,15 @@ impl Swim {
         }
     }
 
-    /// Starts a join through the stored members, except those that have been dead for longer than the tombstone time.
+    /// Starts a join through the stored members.
     pub(crate) fn rejoin(&mut self, cx: &mut Context<'_, Self>) {
-        let tombstone = self.config.tombstone.as_millis() as u64;
         let Some(persistence) = self.active.get_mut().and_then(|active| active.persistence.as_mut()) else { return };
         for (record, dead_since) in std::mem::take(&mut persistence.loaded) {
-            let has_left = dead_since.is_some_and(is_left);
-            let dead_since = dead_since.map_or(cx.wall, |Wall(ms)| Wall(ms & !LEFT_FLAG));
-            if cx.wall.0.saturating_sub(dead_since.0) <= tombstone {
-                cx.set_peer_record(record.id(), Some(&record));
-                persistence.restored.push(RestoredMember { member: Member::restored(record, cx.now), dead_since, has_left });
-            }
+            let cause = if dead_since.is_some_and(is_left) { Cause::Left } else { Cause::Failed };
+            let age = Duration::from_millis(dead_since.map_or(0, |Wall(ms)| cx.wall.0.saturating_sub(ms & !LEFT_FLAG)));
+            self.add_absent(cx, MissingMember { record, incarnation: 0, age, lifetime: None }, cause);
         }
+        self.trim_absent(cx);
         self.begin_round(cx);
     }
 
@@ -166,46 +157,6 @@ impl Swim {
             .collect()
     }
 
-    /// Returns the restored members that are not in the member table, except those that had left.
-    pub(crate) fn restored(&self) -> impl Iterator<Item = &Member> {
-        self.all_restored().filter(|restored| !restored.has_left).map(|restored| &restored.member)
-    }
-
-    /// Returns the restored members that are not in the member table, including those that had left.
-    pub(crate) fn restored_contacts(&self) -> impl Iterator<Item = &Member> {
-        self.all_restored().map(|restored| &restored.member)
-    }
-
-    fn all_restored(&self) -> impl Iterator<Item = &RestoredMember> {
-        let all = self.active.persistence.iter().flat_map(|persistence| &persistence.restored);
-        all.filter(|restored| self.members.get(restored.member.id()).is_none())
-    }
-
-    /// Moves `peer` into the member table as dead if it is a restored member, so that an update can be applied to it.
-    pub(crate) fn promote_restored(&mut self, peer: PeerId) {
-        let found = self.restored().find(|member| member.id() == peer).map(|member| (member.record.clone(), member.since));
-        if let Some((record, since)) = found {
-            self.members.insert(record, 0, Status::Dead, since);
-        }
-    }
-
-    /// Drops the restored members that are now in the table or have outlived the tombstone time.
-    pub(crate) fn expire_restored(&mut self, cx: &mut Context<'_, Self>) {
-        if self.active.persistence.as_ref().is_none_or(|persistence| persistence.restored.is_empty()) {
-            return;
-        }
-        let (members, tombstone) = (&self.members, self.config.tombstone);
-        let Some(persistence) = self.active.get_mut().and_then(|active| active.persistence.as_mut()) else { return };
-        persistence.restored.retain(|RestoredMember { member, .. }| {
-            let unknown = members.get(member.id()).is_none();
-            let old = cx.now.since(member.since) > tombstone;
-            if unknown && old {
-                cx.set_peer_record(member.id(), None);
-            }
-            unknown && !old
-        });
-    }
-
     /// Persists any changes, unless a write is already in flight.
     ///
     /// Called every one or two periods, and after a join or leave. The changes in between are written as one batch.
@@ -215,6 +166,14 @@ impl Swim {
         }
         let now = (self.members.me().incarnation, self.active.clock.now());
         let is_alone = self.members.live_count() == 0 && !self.is_partial();
+        let view = Some((self.members.digest(), self.missing_digest()));
+        // A node without live peers leaves the stored members unchanged, since they are its best contacts.
+        let selected = match &self.active.persistence {
+            Some(persistence) if self.members.live_count() > 0 && persistence.last_view != view => {
+                Some(self.select_members(cx, &persistence.persisted))
+            }
+            _ => None,
+        };
         let Some(persistence) = self.active.get_mut().and_then(|active| active.persistence.as_mut()) else { return };
         let before = persistence.persisted.clone();
         let mut batch = Batch::new();
@@ -224,13 +183,32 @@ impl Swim {
         }
         if is_alone {
             persistence.write_leaves(&self.members, cx.wall, &mut batch);
-        } else {
-            persistence.write_members(&self.members, (cx.now, cx.wall), &mut batch);
+        } else if let Some(selected) = selected {
+            persistence.last_view = view;
+            persistence.write_members(selected, &mut batch);
         }
         if !batch.is_empty() {
             persistence.in_flight = Some((cx.persist(batch), before));
             persistence.last_write = cx.now;
         }
+    }
+
+    /// Selects up to [`MAX_STORED`] members.
+    ///
+    /// The [`RESERVED_FOR_DEAD`] dead members that are most likely to return come first, then the live ones, then the remaining
+    /// dead ones. Live members that are already stored take priority over other live ones.
+    fn select_members(&self, cx: &Context<'_, Self>, persisted: &Persisted) -> Selection {
+        let mut live: Vec<&Member> = self.members.iter().skip(1).filter(|member| member.is_live()).collect();
+        live.sort_by_cached_key(|member| (!persisted.members.contains_key(&member.id()), member.id()));
+        let mut dead = self.ranked(self.missing_members(), cx.now);
+        let remaining_dead = dead.split_off(dead.len().min(RESERVED_FOR_DEAD));
+        let time_of_death = |member: &Member| {
+            // Keep the stored time. Recomputing it would give a different value as the clocks drift.
+            let stored = persisted.members.get(&member.id()).and_then(|stored| stored.1).filter(|stored| !is_left(*stored));
+            stored.unwrap_or(Wall(cx.wall.0.saturating_sub(member.status_age(cx.now).as_millis() as u64)))
+        };
+        let all = dead.into_iter().chain(live).chain(remaining_dead).take(MAX_STORED);
+        all.map(|member| (member.id(), (member.record.clone(), (!member.is_live()).then(|| time_of_death(member))))).collect()
     }
 
     pub(crate) fn stored(&mut self, receipt: Receipt, outcome: Result<(), PersistError>) {
@@ -260,14 +238,8 @@ impl Persistence {
         });
     }
 
-    /// Adds the changes to the stored members to `batch`. A node without live peers leaves them unchanged, since they are its
-    /// best contacts.
-    fn write_members(&mut self, members: &Members, now: (Time, Wall), batch: &mut Batch) {
-        let last_view = Some((members.digest(), members.tombstone_count(), self.restored.len()));
-        if members.live_count() == 0 || std::mem::replace(&mut self.last_view, last_view) == last_view {
-            return;
-        }
-        let selected = self.select_members(members, now);
+    /// Adds the changes to the stored members to `batch`.
+    fn write_members(&mut self, selected: Selection, batch: &mut Batch) {
         let removed: Vec<PeerId> = self.persisted.members.keys().copied().filter(|id| !selected.contains_key(id)).collect();
         for id in removed {
             self.persisted.members.remove(&id);
@@ -279,36 +251,6 @@ impl Persistence {
                 batch.push((key(id), Some(bytes(|out| put_member(&record, dead_since, out)))));
             }
         }
-    }
-
-    /// Selects up to [`MAX_STORED`] members, each with its time of death if it is dead.
-    ///
-    /// Up to [`RESERVED_FOR_DEAD`] dead members come first, then the live ones, then the remaining dead ones. Within each group,
-    /// members that are already stored take priority.
-    fn select_members(&self, members: &Members, (now, wall): (Time, Wall)) -> BTreeMap<PeerId, (Arc<Record>, Option<Wall>)> {
-        let me = members.me().id();
-        let others = members.iter().filter(|m| m.id() != me && m.status != Status::Left && !m.pruned);
-        let others =
-            others.map(|m| (m, (!m.is_live()).then(|| Wall(wall.0.saturating_sub(now.since(m.since).as_millis() as u64)))));
-        let restored = self
-            .restored
-            .iter()
-            .filter(|r| !r.has_left && members.get(r.member.id()).is_none())
-            .map(|r| (&r.member, Some(r.dead_since)));
-        let (mut live, mut dead) = (Vec::new(), Vec::new());
-        for (member, dead_since) in others.chain(restored) {
-            let persisted = self.persisted.members.get(&member.id());
-            // Keep the stored time of death. Recomputing it would give a different value as the clocks drift.
-            let stored = persisted.and_then(|persisted| persisted.1).filter(|stored| !is_left(*stored));
-            let dead_since = dead_since.map(|dead_since| stored.unwrap_or(dead_since));
-            let all = if dead_since.is_some() { &mut dead } else { &mut live };
-            all.push((persisted.is_none(), member.id(), &member.record, dead_since));
-        }
-        live.sort_unstable_by_key(|x| (x.0, x.1));
-        dead.sort_unstable_by_key(|x| (x.0, x.1));
-        let remaining_dead = dead.split_off(dead.len().min(RESERVED_FOR_DEAD));
-        let all = dead.into_iter().chain(live).chain(remaining_dead).take(MAX_STORED);
-        all.map(|(_, id, record, dead_since)| (id, (record.clone(), dead_since))).collect()
     }
 }
 

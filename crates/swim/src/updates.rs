@@ -167,7 +167,7 @@ impl Swim {
         if self.active.clock.witness(clock).is_err() {
             return cx.reject(from, "clock far ahead");
         }
-        self.promote_restored(peer);
+        self.promote_absent(peer, prune);
         let Some(held) = self.members.get(peer) else { return };
         if is_far_ahead(incarnation, held.incarnation) {
             return cx.reject(from, "incarnation far ahead");

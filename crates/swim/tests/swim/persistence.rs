@@ -104,17 +104,22 @@ fn leave_during_downtime_is_learned_after_restart() {
         .expect("the restarted node receives the leave");
 }
 
-/// A restored member is retained for the tombstone time, measured across any number of restarts.
+/// A restored member is listed for the tombstone time, measured across any number of restarts, and is called afterwards too.
 #[test]
-fn restored_members_expire_after_the_tombstone_time() {
+fn restored_members_are_unlisted_after_the_tombstone_time_and_stay_missing() {
     let config = Config { tombstone: secs(1200), ..Config::of(Profile::Lan) };
     let mut c = enable_persistence(Cluster::of(3, 12, config), 3);
     c.h.kill(3);
-    for generation in 0..4 {
+    for generation in 0..5 {
         c.restart_from_disk(1);
+        assert_eq!(c.sees(1, 3), Some(Status::Dead), "a node without peers lists all that it misses");
+        c.until(secs(5), |c| c.sees(1, 2) == Some(Status::Alive)).expect("the node rejoins");
         assert_eq!(c.sees(1, 3), (generation < 3).then_some(Status::Dead), "restart {generation}");
         c.h.run(secs(500));
     }
+    assert!(c.h.site(1).is_missing(c.id(3)));
+    c.h.turn(2, |s, cx| s.force_leave(cx, "n3", false)).expect("a missing member can be removed at any age");
+    c.h.run(secs(5));
     assert_eq!(c.h.disk(1).len(), 1 + 1, "the local node and the live peer");
 }
 

@@ -30,7 +30,7 @@ pub(super) async fn why(State(agent): State<Arc<Agent>>, Path(name): Path<String
     Ok(Json(Explanation {
         node: name,
         status: member.as_ref().map(|m| bruit_observer::status(m.status)),
-        since_ms: member.as_ref().map(|m| node.now().since(m.since).as_millis() as u64),
+        since_ms: member.as_ref().map(|m| m.status_age(node.now()).as_millis() as u64),
         phi: pulse.map(|pulse| rounded(pulse.phi)),
         case: case.map(|case| Suspicion { accepted_at_ms, ..suspicion(&case, phi, &names, clock) }),
     }))
