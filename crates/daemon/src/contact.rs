@@ -15,8 +15,10 @@ pub(super) struct Report {
     pub(super) status: Status,
     pub(super) unready: Vec<Unready>,
     missing_seeds: Vec<SocketAddr>,
-    /// The names of the dead members.
+    /// The names of the dead members, including those that are no longer listed.
     dead: Vec<String>,
+    /// The number of live members, including this agent.
+    nodes: usize,
     has_peers: bool,
     is_isolated: bool,
     is_partial: bool,
@@ -29,7 +31,7 @@ impl Report {
         let now = agent.node.now();
         let read = move |full: &Full| {
             let swim = full.swim();
-            let dead = swim.members().filter(|member| member.status == bruit::Status::Dead);
+            let dead = swim.missing_members();
             // While a cluster migrates between membership modes, neighbours may be missing from the member table.
             let has_neighbours = full.core().view().is_some_and(|view| view.neighbours().next().is_some());
             Report {
@@ -37,6 +39,7 @@ impl Report {
                 unready: full.unready(now),
                 missing_seeds: full.lifecycle().missing_seeds().collect(),
                 dead: dead.map(|member| member.record.name().to_owned()).collect(),
+                nodes: swim.members().filter(|member| member.is_live()).count(),
                 has_peers: has_neighbours || swim.members().skip(1).any(|member| member.is_live()),
                 is_isolated: swim.is_isolated(),
                 is_partial: swim.is_partial(),
@@ -61,7 +64,21 @@ impl Report {
                 )
             }));
         };
+        let expected = agent.loaded().settings.bootstrap_expect as usize;
         Ok(Some(match wait {
+            Wait::Members if self.dead.is_empty() && !self.status.has_found_cluster && !self.is_partial => format!(
+                "the agent has restarted and no seed ({}) answers, so `bootstrap_expect` keeps it from resuming alone; {}; if the \
+                 other agents are gone for good, run `bruit force-leave --dead`",
+                seeds(),
+                self.network_remedy(agent).await?
+            ),
+            Wait::Members if self.has_peers && !self.is_isolated && self.nodes < expected => format!(
+                "no earlier member answers, and new agents can take their place only when {expected} agents have met \
+                 (`bootstrap_expect`), not {}; {}{}",
+                self.nodes,
+                self.network_remedy(agent).await?,
+                self.removal_remedy()
+            ),
             Wait::Members => {
                 let cause =
                     if self.has_peers && !self.is_isolated { "no earlier member answers" } else { "no other member answers" };

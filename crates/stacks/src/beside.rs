@@ -14,6 +14,7 @@ pub(crate) use hosts::Host;
 
 use crate::carrier::Carrier;
 use crate::core::{self, Core, CoreWiring, compose_with_core};
+use crate::extension::{Extension, Extensions};
 use crate::lifecycle::Lifecycle;
 use crate::never::Never;
 use crate::participants::Participants;
@@ -55,6 +56,7 @@ pub struct Beside<Q: Protocol, R: Protocol = Never> {
     unicast: Slot<Unicast, unicast::Event, bool>,
     queries: Slot<Queries>,
     pub(crate) lifecycle: Slot<Lifecycle>,
+    extensions: Extensions,
     hosts: hosts::Hosts<Self>,
     state_hooks: Option<announcements::StateHooks<R>>,
     has_announced: bool,
@@ -116,6 +118,8 @@ compose_with_core! {
     Queries: Queries = call_queries, [queries.protocol], [queries.rng], [core.swim], [tags!(query)], 13, optional;
     /// The lifecycle, which [`Full`](crate::Full) always has.
     Lifecycle: Lifecycle = call_lifecycle, [lifecycle.protocol], [lifecycle.rng], [core.swim], [tags!(lifecycle)], 14, optional;
+    /// Later messages of the other parts.
+    Extension: Extensions = call_extensions, [extensions], [core_rng], [core.swim], [tags!(extension)], 15, required by on_extension;
 }
 
 /// The [`Part`] through which commands reach [`Core`] as a unit. Messages and timers bypass it, because each of Core's protocols
@@ -186,6 +190,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
             unicast: Slot::empty(rng("unicast")),
             queries: Slot::empty(rng("queries")),
             lifecycle: Slot::empty(rng("lifecycle")),
+            extensions: Extensions,
             hosts: hosts::Hosts::default(),
             state_hooks: None,
             has_announced: false,
@@ -398,6 +403,16 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
         }
     }
 
+    /// Passes an extension to the part that owns it.
+    fn on_extension(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: Extension) {
+        match message {
+            Extension::MissingDigest { missing, needs_witness } => self.on_missing_digest(cx, from, missing, needs_witness),
+            Extension::MissingRequest => self.on_missing_request(cx, from),
+            Extension::MissingList(list) => self.on_missing_list(cx, from, list),
+            Extension::MissingConfirmed { missing, live } => self.on_missing_confirmed(cx, from, missing, live),
+        }
+    }
+
     fn on_unicast(&mut self, cx: &mut Context<'_, Self>, event: unicast::Event) {
         let incoming = if let unicast::Event::Came(stream, _, message) = &event { Some((*stream, message.port)) } else { None };
         let accepted = self.run_hosts(|hosts, stack| hosts.iter_mut().find_map(|host| host.on_direct_message(stack, cx, &event)));
@@ -483,6 +498,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
             Said::Also(event) => return Some(Event::Also(event)),
             Said::Guest(event) => match event {},
             Said::Ring(event) | Said::RingControl(event) => match event {},
+            Said::Extension(event) => match event {},
             Said::Unicast(event) => self.on_unicast(cx, event),
             Said::Queries(event) => self.on_query_event(cx, event),
             Said::Lifecycle(request) => self.on_lifecycle_request(cx, request),

@@ -123,6 +123,7 @@ impl Full {
     /// Fails if no member has this name, or if this node is leaving.
     pub fn force_leave(&mut self, cx: &mut Context<'_, Self>, name: &str, prune: bool) -> Result<(), swim::Refused> {
         self.in_core(cx, |core, cx| core.force_leave(cx, name, prune))?;
+        self.give_up_silent_seeds(cx);
         #[cfg(feature = "state")]
         if prune {
             self.in_also(cx, |state, cx| state.prune(cx, PeerId::named(name)));

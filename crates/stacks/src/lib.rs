@@ -9,6 +9,7 @@ mod catch_up;
 mod core;
 mod deprecated;
 mod event_set;
+pub mod extension;
 mod full;
 #[cfg(feature = "state")]
 mod internal_keys;

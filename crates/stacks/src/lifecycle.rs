@@ -4,7 +4,8 @@
 //!               confirmed by a member, or the first      hands its data over, records
 //!               of a new cluster, or resumes             the leave and announces it
 //!   Searching --------------------------------> Member ----> HandingOver ----> Leaving ----> Left
-//!       |                                        |  ^  <----
+//!       |     <--------------------------------  |  ^  <----
+//!       |       was alone, and joins a cluster   |  |
 //!       |                declares a member dead  |  |   the handover failed
 //!       |                     without a witness  v  | a member agrees, or none is missing
 //!       +-------------------------------------> CutOff
@@ -15,7 +16,10 @@
 //!
 //! | module | purpose |
 //! |---|---|
-//! | `link`, `marker` | the transitions between `Searching`, `Member` and `CutOff`, and what a restart needs of them |
+//! | `link` | the states behind `Searching`, `Member` and `CutOff`, and their transitions |
+//! | `decision`, `inputs` | what a node waits for, and the evidence for that |
+//! | `marker` | what a restart needs to know about the search |
+//! | `missing` | passing the missing members on to joiners, which may witness their absence |
 //! | `listening` | how long a node waits to be called |
 //! | `probes`, `message` | asking other nodes where they stand, and answering them |
 //! | `seeds` | which seeds have been reached |
@@ -23,12 +27,15 @@
 //! | `host` | the connection to the other protocols of the stack |
 //! | `readiness` | whether the node serves all its features |
 
+mod decision;
 mod departure;
 mod host;
+mod inputs;
 mod link;
 mod listening;
 mod marker;
 mod message;
+mod missing;
 mod probes;
 mod readiness;
 mod seeds;
@@ -41,12 +48,19 @@ pub use seeds::{Seed, SeedAddress};
 pub use status::{Phase, Status, Wait};
 
 pub(crate) use message::Probe;
+pub(crate) use missing::Offer;
 
-use bruit_proto::{Context, Duration, Origin, PeerId, Peers, PersistError, Protocol, Receipt, Restored, StreamId, Time};
+use bruit_proto::{
+    Context, Duration, Origin, Path, PeerId, Peers, PersistError, Protocol, Receipt, Restored, StreamEvent, StreamId, Time,
+};
 use bruit_swim::Swim;
 use link::Link;
+use listening::Listening;
+use marker::Marker;
+use missing::MissingLists;
 use probes::Probes;
 use seeds::Seeds;
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 /// How long a node waits to be called before it concludes that no cluster knows it: four calls, of about three members each. A new
@@ -92,9 +106,9 @@ pub enum Timer {
 /// Work that the lifecycle leaves to the stack, because it involves the membership protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
+#[expect(missing_docs, reason = "each variant's documentation covers its fields")]
 pub enum Request {
     /// Send a ping with this sequence number, in a datagram or on a stream that the lifecycle has opened.
-    #[expect(missing_docs, reason = "the variant's documentation covers its fields")]
     Ping { to: PeerId, seq: u32, stream: Option<StreamId> },
     /// Compare the member list with that of this node or contact.
     Reconcile(PeerId),
@@ -102,6 +116,16 @@ pub enum Request {
     Merging(PeerId),
     /// Write the members to disk now.
     StoreMembers,
+    /// Send an answer that no probe has just asked for, with the offer of the missing members.
+    Tell { to: PeerId, answer: Answer },
+    /// Answer a probe, with that offer, and close its stream.
+    Reply { path: Path, answer: Answer },
+    /// Send only the offer.
+    OfferMissing(PeerId),
+    /// Request the missing members on a stream that the lifecycle has opened.
+    FetchMissing(StreamId),
+    /// Report that the missing members with this digest have not answered.
+    ConfirmMissing { to: PeerId, digest: u32 },
 }
 
 /// The lifecycle state machine. Its callbacks only collect input, which it handles at the end of the
@@ -110,6 +134,10 @@ pub enum Request {
 pub struct Lifecycle {
     config: Config,
     link: Link,
+    has_met_peer: bool,
+    marker: Marker,
+    listening: Listening,
+    missing: MissingLists,
     seeds: Seeds,
     probes: Probes,
     /// The status at the end of the last turn.
@@ -123,9 +151,15 @@ type Cx<'a, 'b> = &'a mut Context<'b, Lifecycle>;
 impl Lifecycle {
     /// Creates the state machine from what earlier processes stored, before `swim` has started.
     pub(crate) fn new(swim: &Swim, restored: &Restored) -> Lifecycle {
+        let marker = Marker::restore(restored);
+        let is_returning = swim.has_stored_members() && !marker.is_set();
         Lifecycle {
             config: Config::default(),
-            link: Link::new(swim, restored),
+            link: if is_returning { Link::returning(BTreeSet::new()) } else { Link::default() },
+            has_met_peer: false,
+            marker,
+            listening: Listening::new(swim.probe_interval()),
+            missing: MissingLists::default(),
             seeds: Seeds::default(),
             probes: Probes::default(),
             status: Status::default(),
@@ -135,7 +169,7 @@ impl Lifecycle {
 
     /// Returns the members that this node has lost contact with, and waits for while it is [cut off](Phase::CutOff).
     pub fn lost_members(&self) -> impl Iterator<Item = PeerId> {
-        self.link.lost.iter().copied()
+        self.link.lost()
     }
 
     /// Returns the addresses of the seeds that are not live members.
@@ -160,7 +194,7 @@ impl Lifecycle {
 
     /// Returns whether the node is searching, or has no peer yet and was told to join a cluster.
     pub(crate) fn is_joining(&self, swim: &Swim) -> bool {
-        self.is_searching() || self.link.is_joining(swim)
+        self.is_searching() || (matches!(self.link, Link::Founder { is_overridden: false, .. }) && swim.is_joining())
     }
 
     /// Returns whether the name of a seed does not exist.
@@ -169,16 +203,16 @@ impl Lifecycle {
     }
 
     pub(crate) fn is_searching(&self) -> bool {
-        self.link.phase == Phase::Searching
+        self.link.phase() == Phase::Searching
     }
 
     #[cfg(feature = "state")]
     pub(crate) fn has_lost(&self, peer: PeerId) -> bool {
-        self.link.lost.contains(&peer)
+        self.link.has_lost(peer)
     }
 
     fn lookup_interval(&self, swim: &Swim) -> Duration {
-        if self.link.phase == Phase::Member && (self.seeds.are_all_found() || swim.is_partial()) {
+        if self.link.phase() == Phase::Member && (self.seeds.are_all_found() || swim.is_partial()) {
             return MAX_LOOKUP_INTERVAL;
         }
         (MIN_LOOKUP_INTERVAL * (swim.cluster_size() / LOOKUP_GROUP).max(1)).min(MAX_LOOKUP_INTERVAL)
@@ -194,7 +228,7 @@ impl Lifecycle {
         let decision = self.decide(cx, swim, has_overlay);
         self.answer_probes(cx, swim);
         let probe = if has_overlay || swim.is_partial() { None } else { self.send_probes(cx, swim) };
-        earliest(decision, probe)
+        earliest(earliest(decision, probe), self.advance_missing(cx, swim))
     }
 
     pub(crate) fn arm(&mut self, cx: Cx<'_, '_>, deadline: Option<Time>) {
@@ -224,20 +258,26 @@ impl Protocol for Lifecycle {
         self.armed = None;
     }
 
+    fn on_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, event: StreamEvent) {
+        if event != StreamEvent::Opened {
+            self.missing.on_closed(stream, cx.now);
+        }
+    }
+
     fn on_stored(&mut self, _: &mut Context<'_, Self>, receipt: Receipt, outcome: Result<(), PersistError>) {
-        self.link.marker.on_stored(receipt, outcome.is_ok());
+        self.marker.on_stored(receipt, outcome.is_ok());
     }
 
     fn on_stray_packet(&mut self, cx: &mut Context<'_, Self>) {
         if !self.link.knows_cluster() {
-            self.link.listening.on_stray_packet(cx.now);
+            self.listening.on_stray_packet(cx.now);
         }
     }
 
     fn on_pause(&mut self, cx: &mut Context<'_, Self>, _: Duration) {
         // A node that was paused has not listened.
         if self.is_searching() {
-            self.link.listening.extend(cx.now + CALL_INTERVAL);
+            self.listening.await_one_call(cx.now);
         }
     }
 }

@@ -1,7 +1,8 @@
 //! The registry of message tags. A tag is the first byte of a message.
 //!
 //! Each protocol defines its own tags next to its messages; the ranges here keep them disjoint. Tag 0 is never assigned, so that
-//! a run of zero bytes is not a valid message. A new protocol takes its tags from [`UNASSIGNED`].
+//! a run of zero bytes is not a valid message. A new protocol takes its tags from [`UNASSIGNED`], and a new message of an
+//! existing protocol from the range `extension`.
 
 use std::ops::RangeInclusive;
 
@@ -14,6 +15,7 @@ macro_rules! tags {
     (history) => { 48..=55 };
     (state) => { 56..=63 };
     (rumor) => { 64..=64 };
+    (extension) => { 65..=79 };
     (multicast) => { 80..=81 };
     (plumtree) => { 88..=88 };
     (hyparview) => { 96..=103 };
@@ -31,11 +33,10 @@ macro_rules! owners {
 }
 
 /// The tag ranges in ascending order, each with the name of the protocol that owns it.
-pub const OWNERS: &[(RangeInclusive<u8>, &str)] =
-    owners!(swim events history state rumor multicast plumtree hyparview query lifecycle aggregate ring unicast kv user);
+pub const OWNERS: &[(RangeInclusive<u8>, &str)] = owners!(swim events history state rumor extension multicast plumtree hyparview query lifecycle aggregate ring unicast kv user);
 
 /// The tags that no release sends. Every release skips them.
-pub const UNASSIGNED: &[RangeInclusive<u8>] = &[65..=79, 82..=87, 89..=95, 106..=107];
+pub const UNASSIGNED: &[RangeInclusive<u8>] = &[82..=87, 89..=95, 106..=107];
 
 #[cfg(test)]
 mod tests {

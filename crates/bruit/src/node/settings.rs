@@ -64,7 +64,8 @@ impl Builder {
     }
 
     /// Sets the number of nodes, including this one, that must have met before they form a new cluster. It does not delay a node
-    /// that joins a running cluster, or that restarts from its data directory. Give all nodes the same number.
+    /// that reaches a running cluster or a node that it knew. Give all nodes the same number. Above 1, a restarted node whose seeds
+    /// are silent does not resume alone.
     ///
     /// This keeps a node that has lost its disk from starting a second cluster while it cannot reach the first. It requires full
     /// membership.

@@ -1,9 +1,13 @@
-//! Connects the lifecycle to membership, whose pings carry its probes.
+//! Connects the lifecycle to membership, whose pings carry its probes and which keeps the missing members.
 
 use super::{Beside, Message, at};
-use crate::lifecycle::{Lifecycle, Probe, Request};
-use bruit_proto::{Context, Origin, Peers, Protocol};
-use bruit_swim::{self as swim, Swim};
+use crate::extension::Extension;
+use crate::lifecycle::{Answer, Lifecycle, Offer, Probe, Request};
+use bruit_proto::{Context, Origin, Path, PeerId, Peers, Protocol, Wire};
+use bruit_swim::{self as swim, MissingMember, Swim};
+
+/// The maximum size of the records in a list of missing members: half a frame. It shortens only lists with very large tags.
+const MAX_LIST_BYTES: usize = 128 * 1024;
 
 impl<Q: Protocol, R: Protocol> Beside<Q, R> {
     /// Runs `f` on the lifecycle, which may read the member list.
@@ -52,6 +56,79 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
             Request::Reconcile(peer) => self.call_swim(cx, |swim, cx| swim.reconcile(cx, peer)),
             Request::Merging(peer) => self.core.swim.note_merge(peer),
             Request::StoreMembers => self.call_swim(cx, |swim, cx| swim.store_members(cx)),
+            Request::Tell { to, answer } => {
+                self.offer_missing(cx, to);
+                cx.send(to, Message::Lifecycle(answer));
+            }
+            Request::Reply { path, answer } => self.reply_to_probe(cx, path, answer),
+            Request::OfferMissing(to) => self.offer_missing(cx, to),
+            Request::FetchMissing(stream) => _ = cx.write(stream, Message::Extension(Extension::MissingRequest)),
+            Request::ConfirmMissing { to, digest } => {
+                cx.send(to, Message::Extension(Extension::MissingConfirmed { missing: digest, live: self.core.swim.digest() }));
+            }
+        }
+    }
+
+    fn missing_offer(&self) -> Option<Message<Q::Message, R::Message>> {
+        self.lifecycle.get()?.missing_offer(&self.core.swim).map(Message::Extension)
+    }
+
+    fn offer_missing(&self, cx: &mut Context<'_, Self>, to: PeerId) {
+        if let Some(offer) = self.missing_offer() {
+            cx.send(to, offer);
+        }
+    }
+
+    /// The offer precedes the answer in the same packet or frame, so a joiner has it before it is confirmed. An earlier release
+    /// reads the whole frame before it resets the stream.
+    fn reply_to_probe(&self, cx: &mut Context<'_, Self>, path: Path, answer: Answer) {
+        if let Some(offer) = self.missing_offer() {
+            cx.reply(path, offer);
+        }
+        cx.reply(path, Message::Lifecycle(answer));
+        if let Some(stream) = path.stream() {
+            cx.close(stream);
+        }
+    }
+
+    /// Returns the sender of a message if it is a live member, and this node has full membership.
+    fn live_sender(&self, from: Origin) -> Option<PeerId> {
+        from.peer.filter(|peer| self.core.swim.full_membership().contains(*peer))
+    }
+
+    pub(super) fn on_missing_digest(&mut self, cx: &mut Context<'_, Self>, from: Origin, digest: u32, needs_witness: bool) {
+        if let Some(peer) = self.live_sender(from) {
+            self.in_lifecycle(cx, |lifecycle, cx, swim| {
+                lifecycle.on_missing_offer(cx, swim, Offer { peer, digest, needs_witness })
+            });
+        }
+    }
+
+    pub(super) fn on_missing_request(&mut self, cx: &mut Context<'_, Self>, from: Origin) {
+        let Some(stream) = from.path.stream() else { return cx.reject(from, "a sync outside a conversation") };
+        let mut list = self.core.swim.missing_list(cx.now);
+        let mut bytes = 0;
+        list.retain(|member| {
+            bytes += member.record.size();
+            bytes <= MAX_LIST_BYTES
+        });
+        cx.reply(from.path, Message::Extension(Extension::MissingList(list)));
+        cx.close(stream);
+    }
+
+    pub(super) fn on_missing_list(&mut self, cx: &mut Context<'_, Self>, from: Origin, list: Vec<MissingMember>) {
+        let Some(stream) = from.path.stream() else { return cx.reject(from, "a sync outside a conversation") };
+        cx.close(stream);
+        if self.call_lifecycle(cx, |lifecycle, cx| lifecycle.on_missing_list(cx, stream)) == Some(true) {
+            self.call_swim(cx, |swim, cx| swim.learn_missing(cx, list));
+        }
+    }
+
+    pub(super) fn on_missing_confirmed(&mut self, cx: &mut Context<'_, Self>, from: Origin, missing: u32, live: u32) {
+        if let Some(peer) = self.live_sender(from)
+            && self.core.swim.missing_digest() == Some(missing)
+        {
+            self.in_lifecycle(cx, |lifecycle, _, swim| lifecycle.on_missing_confirmed(swim, peer, live));
         }
     }
 }

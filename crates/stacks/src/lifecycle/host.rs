@@ -1,6 +1,7 @@
 //! Runs the lifecycle in the [`Full`] stack: feeds it the events of the other protocols, and publishes its status.
 
 use super::departure::Departing;
+use super::link::Input;
 use super::{Config, Departure, Lifecycle, Listener, Phase, Seed, SeedAddress, Status, Wait, earliest};
 use crate::beside::{Host, at};
 use crate::{Event, Full, FullEvent};
@@ -19,11 +20,8 @@ impl Host<Full> for LifecycleHost {
     fn on_event(&mut self, full: &mut Full, cx: &mut Context<'_, Full>, event: &FullEvent) {
         match event {
             FullEvent::Core(Event::Member { peer, change }) => {
-                let is_first_peer = *change == Change::Up && !full.lifecycle().link.has_met_peer;
-                full.in_lifecycle(cx, |lifecycle, cx, swim| {
-                    lifecycle.link.on_member(swim, *peer, *change, cx.now);
-                    lifecycle.seeds.on_member(swim, *peer);
-                });
+                let is_first_peer = *change == Change::Up && !full.lifecycle().has_met_peer;
+                full.in_lifecycle(cx, |lifecycle, cx, swim| lifecycle.on_member(swim, *peer, *change, cx.now));
                 if is_first_peer {
                     self.departing.on_first_peer(cx.now);
                     full.lifecycle_mut().probes.on_first_peer(cx.now);
@@ -45,17 +43,17 @@ impl Host<Full> for LifecycleHost {
         let has_overlay = full.has_partial_neighbours();
         full.in_lifecycle(cx, |lifecycle, cx, swim| {
             if is_first_turn {
-                lifecycle.link.restore_members(swim);
+                lifecycle.restore_members(swim);
             }
             let link = lifecycle.advance(cx, swim, has_overlay);
             lifecycle.arm(cx, earliest(link, departure));
         });
         let link = &full.lifecycle().link;
-        let phase = self.departing.phase().unwrap_or(link.phase);
+        let phase = self.departing.phase().unwrap_or(link.phase());
         let leave_unconfirmed = phase == Phase::Left && full.swim().is_leave_unconfirmed();
         let status = Status {
             phase,
-            wait: link.wait,
+            wait: link.search().map(|search| search.wait),
             has_found_cluster: link.has_found_cluster(),
             handover_failed: self.departing.handover_failed,
             leave_unconfirmed,
@@ -124,7 +122,23 @@ impl Full {
 
     /// Applies the operator's override: the node stops waiting, and takes the members that it has for its cluster.
     pub fn bootstrap(&mut self, cx: &mut Context<'_, Self>) {
-        self.lifecycle_mut().link.override_wait();
+        self.lifecycle_mut().link.apply(Input::Overridden);
+        self.drain(cx);
+    }
+
+    /// Completes the removal of all dead members. Marks those as left that are too old to be listed, and ends the wait of a
+    /// returning node whose seeds are silent. Returns the names of the members.
+    pub fn give_up_missing(&mut self, cx: &mut Context<'_, Self>) -> Vec<String> {
+        let unlisted = self.swim().missing_members().filter(|member| self.swim().member(member.id()).is_none());
+        let mut names: Vec<String> = unlisted.map(|member| member.name().to_owned()).collect();
+        names.retain(|name| self.force_leave(cx, name, false).is_ok());
+        self.give_up_silent_seeds(cx);
+        names
+    }
+
+    /// Ends the wait of a returning node whose seeds are silent, since the operator does not expect its cluster behind them.
+    pub fn give_up_silent_seeds(&mut self, cx: &mut Context<'_, Self>) {
+        self.lifecycle_mut().link.apply(Input::GaveUp);
         self.drain(cx);
     }
 
@@ -191,6 +205,6 @@ impl Lifecycle {
     /// Returns `Searching`, `Member` or `CutOff`, also while the node leaves.
     #[cfg(feature = "state")]
     pub(crate) fn link_phase(&self) -> Phase {
-        self.link.phase
+        self.link.phase()
     }
 }

@@ -1,372 +1,343 @@
-//! Decides whether a node is searching for its cluster, is a member of it, or is cut off from it.
+//! The state of a node's link to its cluster, and its transitions.
 //!
-//! | the node | becomes a member when |
-//! |---|---|
-//! | any | a member has the same member list |
-//! | is new | nobody has called, its seeds are live and agree, and enough nodes have met |
-//! | has belonged to a cluster | a node that it knew has the same member list, or no member is missing |
+//! ```text
+//!              confirmed alone
+//!        New -------------------> Founder
+//!         | <-------------------     |
+//!         |   joins a cluster        | another node joins it
+//!         |                          v
+//!         +----- confirmed ------> Member --- a death without a witness, ---> CutOff
+//!                                   ^  ^      or all its probes fail             |
+//!     Returning --- confirmed ------+  +--------------- confirmed ---------------+
+//!         |                         |
+//!         | reaches nobody          |
+//!         v                         |
+//!      Stranded --- confirmed ------+
+//! ```
+//!
+//! A founder is cut off like any member. [`decision`](super::decision) determines whether a node is confirmed, or what it waits for.
 
-use super::listening::Listening;
-use super::marker::Marker;
-use super::message::{FULL_CLEARANCE, Standing};
-use super::{CALL_INTERVAL, Cx, LISTEN_TIME, Lifecycle, Phase, Request, Seed, Wait};
-use bruit_proto::{Change, Duration, PeerId, Peers, Restored, Time, mutant};
-use bruit_swim::{self as swim, Member, Swim};
+use super::message::Standing;
+use super::{Phase, Wait};
+use bruit_proto::{PeerId, mutant};
 use std::collections::BTreeSet;
 
-/// How long a running node waits for the other lost members after one has returned. Dead members are pinged every two periods.
-const RETURN_TIME: Duration = Duration::from_secs(5);
+/// A node's link to its cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Link {
+    /// The node has never been a member together with another node.
+    New(Search),
+    /// An earlier process was a member, and this one calls the members that it has stored.
+    Returning(Search, Absence),
+    /// A returning node that has reached none of them.
+    Stranded(Search, Absence),
+    /// The node has started a cluster, and has not met another node.
+    Founder {
+        /// Whether it is trying to join another cluster.
+        is_joining: bool,
+        /// Whether the operator has declared that there is no other.
+        is_overridden: bool,
+    },
+    /// The node's member list can be relied on.
+    Member {
+        /// Whether the failed probes that membership still reports were those of peers that this node has given up.
+        is_isolation_outdated: bool,
+    },
+    /// This process has been a member, but nobody confirms its member list.
+    CutOff(Search, Absence),
+}
 
-/// What a node has known of a cluster.
+/// The progress of a node that is not a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Past {
-    /// It has never been a member together with another node.
-    New,
-    /// An earlier process was a member.
-    Returning,
-    /// This process has been a member.
-    Member,
+pub(super) struct Search {
+    pub(super) wait: Wait,
+    pub(super) witness: Option<Witness>,
+    /// Whether the operator has declared that the node has no other cluster.
+    pub(super) is_overridden: bool,
 }
 
 /// The last answer that can confirm this node's member list.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Witness {
     pub(super) peer: PeerId,
     pub(super) standing: Standing,
     pub(super) digest: u32,
 }
 
-#[derive(Debug)]
-pub(super) struct Link {
-    /// `Searching`, `Member` or `CutOff`.
-    pub(super) phase: Phase,
-    pub(super) wait: Option<Wait>,
-    past: Past,
-    started_as_new: bool,
-    pub(super) marker: Marker,
-    /// The stored members that have not appeared, and those that this node has declared dead without a witness. Bounded by the
-    /// tombstones of the member table.
+/// How the member list has changed since the node last was a member. The member table bounds each set.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Absence {
+    /// The stored members that have not appeared, and those that this node has declared dead without a witness.
     pub(super) lost: BTreeSet<PeerId>,
     /// The members that were lost and are live again.
     returned: BTreeSet<PeerId>,
-    /// The live peers that this node had not known when it last was a member. Bounded by the member table.
+    /// The live peers that this node had not known.
     newcomers: BTreeSet<PeerId>,
-    witness: Option<Witness>,
-    pub(super) listening: Listening,
+    /// Whether the operator has removed members on this node, and so does not expect them behind its seeds.
+    pub(super) has_given_up: bool,
+}
+
+/// A fact that can change the link.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Input {
+    /// A peer has become live.
+    Up(PeerId),
+    /// A peer is dead, and another member has reported or confirmed that.
+    Died(PeerId),
+    /// A peer is dead on the evidence of this node alone.
+    Vanished(PeerId),
+    /// A peer has left or was removed.
+    Left(PeerId),
+    /// A peer whose answer counts has answered.
+    Answered(Witness),
+    /// The operator has declared that the node has no other cluster.
+    Overridden,
+    /// The operator has removed dead members.
+    GaveUp,
+    /// The node may not be a member, for this reason.
+    Waits(Wait),
+    /// The node may be a member, and has its peers on disk.
+    Confirmed(Company),
+}
+
+/// What membership reports about a node that is confirmed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Company {
     pub(super) has_met_peer: bool,
-    /// Whether the node was alone and joining at the end of the last turn.
-    was_joining: bool,
-    /// Whether the operator has declared that the node has no other cluster.
-    is_overridden: bool,
-    /// Whether that has ended a wait of this process.
-    was_overridden: bool,
-    /// Whether the failed probes that membership still reports were those of peers that this node has given up.
-    is_isolation_outdated: bool,
+    pub(super) is_alone: bool,
+    pub(super) is_joining: bool,
+    pub(super) is_isolated: bool,
 }
 
-/// Returns whether another member has reported or confirmed the failure of `peer`.
-fn has_witness(swim: &Swim, peer: PeerId) -> bool {
-    swim.last_suspicion(peer).is_none_or(|record| {
-        record.end.is_some_and(|end| end.from.is_some()) || record.accusers.iter().any(|(by, _)| *by != swim.me().id())
-    })
-}
+impl Search {
+    fn waiting_for(wait: Wait) -> Search {
+        Search { wait, witness: None, is_overridden: false }
+    }
 
-/// Counts the nodes that are alive, up to `limit`. Members with the same address are successive processes of one node.
-fn count_nodes(swim: &Swim, limit: u32) -> u32 {
-    let mut addresses = BTreeSet::new();
-    for member in swim.members().filter(|member| member.status == swim::Status::Alive) {
-        addresses.insert(member.record.addresses().first());
-        if addresses.len() >= limit as usize {
-            break;
+    fn after(self, input: Input) -> Search {
+        match input {
+            Input::Answered(witness) => Search { witness: Some(witness), ..self },
+            Input::Overridden => Search { is_overridden: true, ..self },
+            Input::Waits(wait) => Search { wait, ..self },
+            _ => self,
         }
     }
-    addresses.len() as u32
+}
+
+impl Absence {
+    fn after(mut self, input: Input) -> Absence {
+        match input {
+            Input::Up(peer) => {
+                let peers = if self.lost.remove(&peer) { &mut self.returned } else { &mut self.newcomers };
+                peers.insert(peer);
+            }
+            Input::Died(peer) | Input::Vanished(peer) => {
+                self.newcomers.remove(&peer);
+                self.lost.extend(self.returned.take(&peer));
+            }
+            Input::Left(peer) if !mutant("force-leave does not end the wait") => {
+                self.lost.remove(&peer);
+                self.returned.remove(&peer);
+                self.newcomers.remove(&peer);
+            }
+            Input::GaveUp => self.has_given_up = true,
+            _ => {}
+        }
+        self
+    }
+
+    fn losing(mut self, peer: PeerId) -> Absence {
+        self.lost.insert(peer);
+        self
+    }
+}
+
+impl Default for Link {
+    fn default() -> Link {
+        Link::New(Search::waiting_for(Wait::Listening))
+    }
 }
 
 impl Link {
-    pub(super) fn new(swim: &Swim, restored: &Restored) -> Link {
-        let marker = Marker::restore(restored);
-        let past = if swim.has_stored_members() && !marker.is_set() { Past::Returning } else { Past::New };
-        Link {
-            phase: Phase::Searching,
-            wait: Some(Wait::Listening),
-            past,
-            started_as_new: past == Past::New,
-            marker,
-            lost: BTreeSet::new(),
-            returned: BTreeSet::new(),
-            newcomers: BTreeSet::new(),
-            witness: None,
-            listening: Listening::new(swim),
-            has_met_peer: false,
-            was_joining: false,
-            is_overridden: false,
-            was_overridden: false,
-            is_isolation_outdated: false,
+    /// Returns the link of a node whose earlier process has stored these members.
+    pub(super) fn returning(stored: BTreeSet<PeerId>) -> Link {
+        Link::Returning(Search::waiting_for(Wait::Listening), Absence { lost: stored, ..Absence::default() })
+    }
+
+    pub(super) fn apply(&mut self, input: Input) {
+        *self = std::mem::take(self).next(input);
+    }
+
+    fn next(self, input: Input) -> Link {
+        use Link::{CutOff, Founder, Member, New, Returning, Stranded};
+        match (self, input) {
+            (New(Search { is_overridden, .. }) | Founder { is_overridden, .. }, Input::Confirmed(company))
+                if !company.has_met_peer =>
+            {
+                Founder { is_joining: company.is_joining, is_overridden }
+            }
+            (link, Input::Confirmed(company)) => {
+                Member { is_isolation_outdated: company.is_isolated && (company.is_alone || link.is_isolation_outdated()) }
+            }
+            (Founder { is_joining: true, .. }, Input::Up(_)) => Link::default(),
+            (Founder { .. }, Input::Up(_)) => Member { is_isolation_outdated: false },
+            (Founder { .. } | Member { .. }, Input::Waits(wait)) => CutOff(Search::waiting_for(wait), Absence::default()),
+            (Founder { .. } | Member { .. }, Input::Vanished(peer)) => {
+                CutOff(Search::waiting_for(Wait::Members), Absence::default().losing(peer))
+            }
+            (Returning(search, absence), Input::Waits(Wait::Members)) => Stranded(search.after(input), absence),
+            (CutOff(search, absence), Input::Vanished(peer)) => {
+                CutOff(Search { witness: None, ..search }, absence.after(input).losing(peer))
+            }
+            (New(search), _) => New(search.after(input)),
+            (Returning(search, absence), _) => Returning(search.after(input), absence.after(input)),
+            (Stranded(search, absence), _) => Stranded(search.after(input), absence.after(input)),
+            (CutOff(search, absence), _) => CutOff(search.after(input), absence.after(input)),
+            (link @ (Founder { .. } | Member { .. }), _) => link,
         }
     }
 
+    /// Returns `Searching`, `Member` or `CutOff`.
+    pub(super) fn phase(&self) -> Phase {
+        match self {
+            Link::New(_) | Link::Returning(..) => Phase::Searching,
+            Link::Founder { .. } | Link::Member { .. } => Phase::Member,
+            Link::Stranded(..) | Link::CutOff(..) => Phase::CutOff,
+        }
+    }
+
+    pub(super) fn search(&self) -> Option<&Search> {
+        match self {
+            Link::New(search) | Link::Returning(search, _) | Link::Stranded(search, _) | Link::CutOff(search, _) => Some(search),
+            Link::Founder { .. } | Link::Member { .. } => None,
+        }
+    }
+
+    fn absence(&self) -> Option<&Absence> {
+        match self {
+            Link::Returning(_, absence) | Link::Stranded(_, absence) | Link::CutOff(_, absence) => Some(absence),
+            Link::New(_) | Link::Founder { .. } | Link::Member { .. } => None,
+        }
+    }
+
+    pub(super) fn lost(&self) -> impl Iterator<Item = PeerId> {
+        self.absence().into_iter().flat_map(|absence| &absence.lost).copied()
+    }
+
+    pub(super) fn has_lost(&self, peer: PeerId) -> bool {
+        self.absence().is_some_and(|absence| absence.lost.contains(&peer))
+    }
+
+    pub(super) fn is_isolation_outdated(&self) -> bool {
+        matches!(self, Link::Member { is_isolation_outdated: true })
+    }
+
+    /// Returns whether this process or an earlier one has been a member.
     pub(super) fn knows_cluster(&self) -> bool {
-        self.past != Past::New
+        !matches!(self, Link::New(_))
     }
 
+    /// Returns whether this process has been a member.
     pub(super) fn has_found_cluster(&self) -> bool {
-        self.past == Past::Member
+        matches!(self, Link::Founder { .. } | Link::Member { .. } | Link::CutOff(..))
     }
 
-    /// Returns whether a returning node lacks members that it has stored.
-    pub(super) fn misses_stored_members(&self) -> bool {
-        self.past == Past::Returning && !self.lost.is_empty()
-    }
-
-    /// Keeps an answer if it can confirm the member list, and returns whether it can.
-    pub(super) fn offer(&mut self, witness: Witness, swim: &Swim) -> bool {
-        let counts = match witness.standing {
+    /// Returns whether the answer of a peer can confirm the member list. A newcomer first has to call the missing members.
+    pub(super) fn accepts(&self, witness: Witness) -> bool {
+        match witness.standing {
             Standing::Member => true,
             _ if mutant("unconfirmed peer vouches for the cluster") => true,
             Standing::Unconfirmed => self.knows_cluster(),
             // A member that was rebuilt is still a node that this one knew.
-            Standing::New { .. } => self.knows_cluster() && !self.newcomers.contains(&witness.peer),
-        };
-        let is_worse = witness.digest != swim.digest() && self.confirmation(swim).is_some();
-        if counts && !is_worse && self.phase != Phase::Member {
-            self.witness = Some(witness);
+            Standing::New { .. } => self.absence().is_some_and(|absence| !absence.newcomers.contains(&witness.peer)),
         }
-        counts
-    }
-
-    /// Takes the members that an earlier process stored as lost, once membership has restored them.
-    pub(super) fn restore_members(&mut self, swim: &Swim) {
-        if self.past == Past::Returning {
-            self.lost = swim.members().filter(|member| member.is_restored()).map(Member::id).collect();
-        }
-    }
-
-    pub(super) fn override_wait(&mut self) {
-        self.is_overridden = self.phase != Phase::Member;
-    }
-
-    pub(super) fn on_member(&mut self, swim: &Swim, peer: PeerId, change: Change, now: Time) {
-        if matches!(change, Change::Down | Change::Left) {
-            self.newcomers.remove(&peer);
-        }
-        match change {
-            Change::Up => self.on_member_up(peer, now),
-            Change::Down if self.past == Past::Member && !swim.is_partial() && !has_witness(swim, peer) => {
-                self.lost.insert(peer);
-                self.witness = None;
-            }
-            Change::Down if self.returned.remove(&peer) => _ = self.lost.insert(peer),
-            Change::Left if !mutant("force-leave does not end the wait") => {
-                self.lost.remove(&peer);
-                self.returned.remove(&peer);
-            }
-            _ => {}
-        }
-    }
-
-    fn on_member_up(&mut self, peer: PeerId, now: Time) {
-        let is_first = !std::mem::replace(&mut self.has_met_peer, true);
-        self.listening.on_member_up(peer, now);
-        if self.lost.remove(&peer) {
-            self.returned.insert(peer);
-            self.listening.set(now + if self.past == Past::Member { RETURN_TIME } else { LISTEN_TIME });
-        } else if is_first && self.was_joining && self.started_as_new && self.phase == Phase::Member {
-            // The node took itself for the first, and has now joined another cluster.
-            self.phase = Phase::Searching;
-            self.past = Past::New;
-            self.listening.set(now + LISTEN_TIME);
-        } else if is_first && !self.knows_cluster() {
-            self.listening.on_first_peer(now);
-        } else if self.knows_cluster() && self.phase != Phase::Member {
-            self.newcomers.insert(peer);
-        }
-    }
-
-    /// Returns whether the probes of several peers fail. If there is only one, it is as likely to be at fault as this node.
-    fn is_isolated(&self, swim: &Swim) -> bool {
-        swim.len() > 1 && swim.is_isolated() && !self.is_isolation_outdated
-    }
-
-    /// Returns whether a node that took itself for the first is trying to join another cluster.
-    pub(super) fn is_joining(&self, swim: &Swim) -> bool {
-        self.started_as_new && !self.has_met_peer && !self.was_overridden && swim.is_joining()
-    }
-
-    /// Returns the witness, if it is live and has this node's member list.
-    fn confirmation(&self, swim: &Swim) -> Option<Witness> {
-        self.witness.filter(|witness| witness.digest == swim.digest() && swim.contains(witness.peer))
-    }
-
-    /// Returns whether no lost member is worth waiting for. No witness can exist for the failure of the only peer of a running
-    /// node, and a crash is the likelier cause.
-    fn has_lost_none(&self, swim: &Swim) -> bool {
-        self.lost.len() <= usize::from(self.past == Past::Member && swim.is_empty())
     }
 }
 
-impl Lifecycle {
-    pub(super) fn start_link(&mut self, cx: Cx<'_, '_>) {
-        if !self.config.may_be_seed || mutant("new node does not listen for its cluster") {
-            self.link.listening.expect_no_call();
-        }
-        if self.link.knows_cluster() {
-            return self.link.listening.start_as_returning(cx.now);
-        }
-        self.link.listening.start_as_new(cx.now);
-        if self.config.has_seeds || self.config.bootstrap_expect > 1 {
-            self.link.marker.set(cx, true);
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const A: PeerId = PeerId(1);
+    const B: PeerId = PeerId(2);
+    const ALONE: Company = Company { has_met_peer: false, is_alone: true, is_joining: false, is_isolated: false };
+    const WITH_PEERS: Company = Company { has_met_peer: true, is_alone: false, ..ALONE };
+
+    fn new_node(peer: PeerId) -> Witness {
+        Witness { peer, standing: Standing::New { clearance: 0 }, digest: 0 }
+    }
+
+    fn name(link: &Link) -> &'static str {
+        match link {
+            Link::New(_) => "new",
+            Link::Returning(..) => "returning",
+            Link::Stranded(..) => "stranded",
+            Link::Founder { is_joining: false, .. } => "founder",
+            Link::Founder { is_joining: true, .. } => "joining",
+            Link::Member { .. } => "member",
+            Link::CutOff(..) => "cut-off",
         }
     }
 
-    pub(super) fn set_seeds(&mut self, seeds: &[Seed], swim: &Swim, now: Time) {
-        let was_resolved = self.seeds.is_resolved();
-        self.seeds.replace(seeds, swim);
-        let link = &mut self.link;
-        if link.phase != Phase::Searching {
-            return;
-        }
-        let is_resolved_now = !was_resolved && self.seeds.is_resolved();
-        if self.config.may_be_seed && self.seeds.may_name_this_node() {
-            link.listening.await_lookups((is_resolved_now && !link.knows_cluster()).then_some(now));
-        }
-        if is_resolved_now && self.seeds.has_missing() {
-            link.listening.extend(now + CALL_INTERVAL);
+    fn member() -> Link {
+        Link::default().next(Input::Confirmed(WITH_PEERS))
+    }
+
+    #[test]
+    fn every_transition() {
+        let joining = Input::Confirmed(Company { is_joining: true, ..ALONE });
+        let states = [
+            Link::default(),
+            Link::returning([A].into()),
+            Link::returning([A].into()).next(Input::Waits(Wait::Members)),
+            Link::default().next(Input::Confirmed(ALONE)),
+            Link::default().next(joining),
+            member(),
+            member().next(Input::Vanished(A)),
+        ];
+        #[rustfmt::skip]
+        let table = [
+            (Input::Died(B),               "new     returning stranded founder joining member  cut-off"),
+            (Input::Left(A),               "new     returning stranded founder joining member  cut-off"),
+            (Input::Answered(new_node(B)), "new     returning stranded founder joining member  cut-off"),
+            (Input::Overridden,            "new     returning stranded founder joining member  cut-off"),
+            (Input::GaveUp,                "new     returning stranded founder joining member  cut-off"),
+            (Input::Up(A),                 "new     returning stranded member  new     member  cut-off"),
+            (Input::Vanished(B),           "new     returning stranded cut-off cut-off cut-off cut-off"),
+            (Input::Waits(Wait::Seeds),    "new     returning stranded cut-off cut-off cut-off cut-off"),
+            (Input::Waits(Wait::Members),  "new     stranded  stranded cut-off cut-off cut-off cut-off"),
+            (Input::Confirmed(ALONE),      "founder member    member   founder founder member  member"),
+            (joining,                      "joining member    member   joining joining member  member"),
+            (Input::Confirmed(WITH_PEERS), "member  member    member   member  member  member  member"),
+        ];
+        for (input, expected) in table {
+            let next = states.clone().map(|state| name(&state.next(input)));
+            assert_eq!(next[..], expected.split_whitespace().collect::<Vec<_>>(), "{input:?}");
         }
     }
 
-    /// Returns where this node stands, as its answers report it.
-    pub(super) fn standing(&self) -> Standing {
-        match self.link.phase {
-            Phase::Member => Standing::Member,
-            _ if self.link.knows_cluster() => Standing::Unconfirmed,
-            _ if self.probes.is_clear => Standing::New { clearance: self.seeds.clearance() },
-            _ => Standing::New { clearance: 0 },
-        }
+    #[test]
+    fn a_member_is_lost_until_it_is_live_or_has_left() {
+        let lost = |inputs: &[Input]| inputs.iter().copied().fold(member(), Link::next).lost().collect::<Vec<_>>();
+        assert_eq!(lost(&[Input::Vanished(A), Input::Died(B)]), [A]);
+        assert_eq!(lost(&[Input::Vanished(A), Input::Vanished(B), Input::Up(A)]), [B]);
+        assert_eq!(lost(&[Input::Vanished(A), Input::Up(A), Input::Died(A)]), [A]);
+        assert_eq!(lost(&[Input::Vanished(A), Input::Vanished(B), Input::Left(B)]), [A]);
     }
 
-    /// Updates the phase. Returns when it can next change without input.
-    pub(super) fn decide(&mut self, cx: Cx<'_, '_>, swim: &Swim, has_overlay: bool) -> Option<Time> {
-        self.link.was_joining = !self.link.has_met_peer && swim.is_joining();
-        self.link.is_isolation_outdated &= swim.is_isolated();
-        self.link.marker.retry(cx);
-        let may_be_cut_off = !self.link.lost.is_empty() || swim.is_isolated() || (swim.is_partial() && swim.is_empty());
-        if self.link.phase == Phase::Member && !may_be_cut_off {
-            return None;
-        }
-        let wait = match self.link.past {
-            _ if self.link.is_overridden || has_overlay => None,
-            _ if swim.is_partial() => self.wait_without_member_list(cx.now, swim),
-            Past::New => self.wait_as_new_node(cx.now, swim),
-            Past::Returning | Past::Member => self.wait_as_former_member(cx.now, swim),
-        };
-        match wait {
-            None => self.become_member(cx, swim),
-            Some(wait) => {
-                self.link.wait = Some(wait);
-                if wait == Wait::Members || self.link.phase == Phase::Member {
-                    self.link.phase = Phase::CutOff;
-                }
-            }
-        }
-        self.link.listening.next_deadline(cx.now).filter(|_| self.link.phase != Phase::Member)
+    #[test]
+    fn a_rebuilt_member_is_a_witness_at_once_and_a_newcomer_is_not() {
+        let link = Link::returning([A].into()).next(Input::Up(A)).next(Input::Up(B));
+        assert_eq!([A, B].map(|peer| link.accepts(new_node(peer))), [true, false]);
+        assert!(!Link::default().next(Input::Up(A)).accepts(new_node(A)));
     }
 
-    fn become_member(&mut self, cx: Cx<'_, '_>, swim: &Swim) {
-        self.link.marker.set(cx, false);
-        let peer = self.link.confirmation(swim).map(|witness| witness.peer).or_else(|| swim.next(swim.me().id()));
-        // Without its members on disk, a node that crashed now would come back as the first of a new cluster.
-        if self.link.phase == Phase::Searching && peer.is_some_and(|peer| !self.is_on_disk(cx, swim, peer)) {
-            return;
-        }
-        let link = &mut self.link;
-        link.phase = Phase::Member;
-        link.wait = None;
-        link.past = Past::Member;
-        link.lost.clear();
-        link.returned.clear();
-        link.newcomers.clear();
-        link.witness = None;
-        link.listening.set(cx.now);
-        link.was_overridden |= std::mem::take(&mut link.is_overridden);
-        link.is_isolation_outdated |= swim.is_empty();
-    }
-
-    /// Returns whether a restart would find the cluster of `peer` again. If not, asks for the members to be written.
-    pub(super) fn is_on_disk(&mut self, cx: Cx<'_, '_>, swim: &Swim, peer: PeerId) -> bool {
-        let is_stored = swim.is_stored(peer, cx.now);
-        if !is_stored && !swim.is_storing() {
-            cx.notify(Request::StoreMembers);
-        }
-        is_stored && self.link.marker.is_settled(cx.now)
-    }
-
-    fn wait_as_new_node(&mut self, now: Time, swim: &Swim) -> Option<Wait> {
-        if self.link.confirmation(swim).is_some() {
-            return self.link.listening.awaits_calls(now).then_some(Wait::Listening);
-        }
-        let expected = self.config.bootstrap_expect;
-        let met = count_nodes(swim, expected);
-        let obstacle = if self.link.listening.awaits_cluster(now) {
-            Some(Wait::Confirmation)
-        } else if !self.seeds.is_resolved() {
-            Some(Wait::Lookup)
-        } else if self.seeds.has_missing() {
-            Some(Wait::Seeds)
-        } else if met < expected {
-            Some(Wait::Nodes { met, expected })
-        } else {
-            self.link.listening.is_listening(now).then_some(Wait::Listening)
-        };
-        let was_clear = std::mem::replace(&mut self.probes.is_clear, obstacle.is_none());
-        if self.probes.is_clear && !was_clear && self.seeds.consulted().nth(1).is_some() {
-            self.probes.ask_now();
-        }
-        obstacle.or((self.seeds.clearance() < FULL_CLEARANCE).then_some(Wait::SeedsSearching))
-    }
-
-    fn wait_as_former_member(&mut self, now: Time, swim: &Swim) -> Option<Wait> {
-        let link = &mut self.link;
-        // Dead members are forgotten after the tombstone time, without an event.
-        while link.lost.first().is_some_and(|peer| swim.member(*peer).is_none()) {
-            link.lost.pop_first();
-        }
-        if link.past == Past::Member {
-            let is_confirmed = link.confirmation(swim).is_some() && !link.listening.is_listening(now);
-            return (link.is_isolated(swim) || !(link.has_lost_none(swim) || is_confirmed)).then_some(Wait::Members);
-        }
-        let standing = link.confirmation(swim).map(|witness| witness.standing);
-        let has_everyone = link.lost.is_empty() && self.seeds.is_resolved() && !self.seeds.has_missing();
-        let has_called_all = link.lost.is_empty() || !link.listening.awaits_calls(now);
-        if (standing == Some(Standing::Member) && has_called_all) || (standing == Some(Standing::Unconfirmed) && has_everyone) {
-            None
-        } else if link.listening.is_called(now) {
-            Some(Wait::Confirmation)
-        } else if link.listening.is_listening(now) {
-            Some(Wait::Listening)
-        } else if self.seeds.has_missing() && mutant("returning nodes wait for the seed") {
-            Some(Wait::Seeds)
-        } else if standing.is_some() {
-            None
-        } else if link.lost.is_empty() {
-            self.seeds.is_pending().then_some(Wait::Lookup)
-        } else {
-            Some(Wait::Members)
-        }
-    }
-
-    /// A node with partial membership runs no feature that needs the whole cluster, so any neighbour confirms it.
-    fn wait_without_member_list(&self, now: Time, swim: &Swim) -> Option<Wait> {
-        if !swim.is_empty() {
-            None
-        } else if self.link.has_met_peer {
-            swim.members().any(|member| member.status == swim::Status::Dead).then_some(Wait::Members)
-        } else if !self.seeds.is_resolved() {
-            Some(Wait::Lookup)
-        } else if self.seeds.has_missing() {
-            Some(Wait::Seeds)
-        } else {
-            self.link.listening.is_listening(now).then_some(Wait::Listening)
-        }
+    #[test]
+    fn isolation_from_peers_that_were_given_up_does_not_count_once_others_join() {
+        let isolated = |is_alone| Input::Confirmed(Company { is_alone, is_isolated: true, ..WITH_PEERS });
+        assert!(!member().next(isolated(false)).is_isolation_outdated());
+        let link = member().next(isolated(true)).next(isolated(false));
+        assert!(link.is_isolation_outdated());
+        assert!(!link.next(Input::Confirmed(WITH_PEERS)).is_isolation_outdated());
     }
 }

@@ -2,7 +2,6 @@
 
 use super::{CALL_INTERVAL, LISTEN_TIME, MIN_LOOKUP_INTERVAL};
 use bruit_proto::{Duration, PeerId, Time};
-use bruit_swim::Swim;
 
 /// The time in which a running node calls another once over each transport.
 const CALL_TIME: Duration = Duration::from_millis(750);
@@ -10,84 +9,129 @@ const CALL_TIME: Duration = Duration::from_millis(750);
 const MAX_LISTEN_TIME: Duration = Duration::from_secs(10);
 /// The longest time that the seeds' lookup is assumed to take on other nodes.
 const MAX_LOOKUP_TIME: Duration = Duration::from_secs(5);
+/// How long a running node waits for the other lost members after one has returned. Dead members are pinged every two periods.
+const RETURN_TIME: Duration = Duration::from_secs(5);
+
+/// What a node listens for. Each reason has a deadline of its own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Reason {
+    /// Members that know this node, and have not called it yet.
+    Callers,
+    /// Members that its first peers do not list, since those may have started another cluster.
+    HiddenMembers,
+    /// The confirmation of a cluster that has just called or answered.
+    Confirmation,
+    /// The cluster of an unknown node that has pinged this one.
+    Stranger,
+}
+
+const REASONS: usize = Reason::Stranger as usize + 1;
+
+/// The reasons whose deadlines have not passed.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Reasons([bool; REASONS]);
+
+impl Reasons {
+    pub(super) fn has(self, reason: Reason) -> bool {
+        self.0[reason as usize]
+    }
+
+    #[cfg(test)]
+    pub(super) fn with(mut self, reason: Reason) -> Reasons {
+        self.0[reason as usize] = true;
+        self
+    }
+}
 
 #[derive(Debug, Default)]
 pub(super) struct Listening {
     started: Time,
-    /// How long the node listens if it is new: zero if no other node can know its address.
+    /// The time in which a running member reaches a node that it knows.
     duration: Duration,
-    until: Time,
-    /// Until then calls may still reveal members that the first peers do not list, since those may have started another cluster.
-    calls_until: Time,
-    /// Until then a cluster is known to be running, whose confirmation the node waits for.
-    called_until: Time,
-    /// The last unknown node that has pinged this one, and until when it is awaited.
-    stranger: Option<(Option<PeerId>, Time)>,
+    /// Whether other nodes can know the address of this new node.
+    expects_calls: bool,
+    deadlines: [Time; REASONS],
+    /// The last unknown node that has pinged this one, if its packet named it.
+    stranger: Option<PeerId>,
     has_had_stray_packet: bool,
 }
 
 impl Listening {
     /// Members that have not missed a seed do not call it, but probe it within two periods, so a new node listens for that long.
-    pub(super) fn new(swim: &Swim) -> Listening {
-        let duration = swim.probe_interval().saturating_mul(2).clamp(LISTEN_TIME, MAX_LISTEN_TIME);
-        Listening { duration, ..Listening::default() }
+    pub(super) fn new(probe_interval: Duration) -> Listening {
+        Listening { duration: probe_interval.saturating_mul(2).clamp(LISTEN_TIME, MAX_LISTEN_TIME), ..Listening::default() }
     }
 
-    /// Declares that no other node knows this one's address. Call this before the start.
-    pub(super) fn expect_no_call(&mut self) {
-        self.duration = Duration::ZERO;
+    pub(super) fn duration(&self) -> Duration {
+        self.duration
     }
 
-    pub(super) fn start_as_new(&mut self, now: Time) {
+    pub(super) fn start_as_new(&mut self, now: Time, expects_calls: bool) {
         self.started = now;
-        self.until = now + self.duration;
+        self.expects_calls = expects_calls;
+        if expects_calls {
+            self.set(Reason::Callers, now + self.duration);
+        }
     }
 
     pub(super) fn start_as_returning(&mut self, now: Time) {
         self.started = now;
-        self.until = now + LISTEN_TIME;
-        self.calls_until = now + CALL_TIME;
+        self.restart(now);
+        self.set(Reason::HiddenMembers, now + CALL_TIME);
     }
 
-    /// Listens until `until`, whether that is earlier or later than before.
-    pub(super) fn set(&mut self, until: Time) {
-        self.until = until;
+    /// Gives the rest of a cluster time to call, counted from now.
+    pub(super) fn restart(&mut self, now: Time) {
+        self.set(Reason::Callers, now + LISTEN_TIME);
     }
 
-    /// Listens at least until `until`.
-    pub(super) fn extend(&mut self, until: Time) {
-        self.until = self.until.max(until);
+    /// Handles the return of one of the members that a running node has lost.
+    pub(super) fn await_other_lost_members(&mut self, now: Time) {
+        self.set(Reason::Callers, now + RETURN_TIME);
+    }
+
+    /// Listens for at least one more interval between calls.
+    pub(super) fn await_one_call(&mut self, now: Time) {
+        self.extend(Reason::Callers, now + CALL_INTERVAL);
     }
 
     /// Gives the peers time to look up a name that may lead to this node. Their lookups fail for as long as this node's, and
     /// are as slow: `resolved` is when that has succeeded, if it counts.
     pub(super) fn await_lookups(&mut self, resolved: Option<Time>) {
         let delay = resolved.map_or(Duration::ZERO, |at| at.since(self.started));
-        self.extend(self.started + delay + delay.min(MAX_LOOKUP_TIME) + MIN_LOOKUP_INTERVAL + LISTEN_TIME);
+        self.extend(Reason::Callers, self.started + delay + delay.min(MAX_LOOKUP_TIME) + MIN_LOOKUP_INTERVAL + LISTEN_TIME);
+    }
+
+    /// Stops listening for callers, because the node is a member.
+    pub(super) fn stop(&mut self) {
+        self.set(Reason::Callers, Time::ZERO);
     }
 
     /// Notes that a cluster is running and knows of this node.
     pub(super) fn on_called(&mut self, now: Time) {
-        self.called_until = now + LISTEN_TIME;
+        self.set(Reason::Confirmation, now + LISTEN_TIME);
     }
 
     /// Notes that a new node was pinged by one that is not a live member, and so has known an earlier process at this address.
     pub(super) fn on_ping_of_stranger(&mut self, peer: Option<PeerId>, now: Time) {
-        self.stranger = Some((peer, now + self.duration * 2));
+        if self.expects_calls {
+            self.stranger = peer;
+            self.set(Reason::Stranger, now + self.duration * 2);
+        }
     }
 
     /// Gives the sender of a packet for an earlier process time to miss that process and call. The packet is no proof of a cluster,
     /// so this happens only once.
     pub(super) fn on_stray_packet(&mut self, now: Time) {
-        if !std::mem::replace(&mut self.has_had_stray_packet, true) {
-            self.extend(now + self.duration * 3);
+        if self.expects_calls && !std::mem::replace(&mut self.has_had_stray_packet, true) {
+            self.extend(Reason::Callers, now + self.duration * 3);
         }
     }
 
     pub(super) fn on_member_up(&mut self, peer: PeerId, now: Time) {
-        if let Some((_, until)) = self.stranger.as_mut().filter(|(stranger, _)| stranger.is_none_or(|other| other == peer)) {
+        if self.stranger.is_none_or(|stranger| stranger == peer) {
             // The rest of its cluster follows with the sync.
-            *until = (*until).min(now + CALL_INTERVAL);
+            self.set(Reason::Stranger, self.deadline(Reason::Stranger).min(now + CALL_INTERVAL));
         }
     }
 
@@ -95,35 +139,82 @@ impl Listening {
     /// cluster as well as for that of the peer.
     pub(super) fn on_first_peer(&mut self, now: Time) {
         if now >= self.started + LISTEN_TIME {
-            self.calls_until = now + CALL_TIME;
+            self.set(Reason::HiddenMembers, now + CALL_TIME);
         }
-        if now >= self.until && !self.duration.is_zero() {
-            self.until = now + LISTEN_TIME;
+        if self.expects_calls && now >= self.deadline(Reason::Callers) {
+            self.restart(now);
         }
     }
 
-    pub(super) fn is_listening(&self, now: Time) -> bool {
-        now < self.until
+    pub(super) fn reasons(&self, now: Time) -> Reasons {
+        Reasons(self.deadlines.map(|deadline| now < deadline))
     }
 
-    /// Returns whether calls may still reveal members.
-    pub(super) fn awaits_calls(&self, now: Time) -> bool {
-        now < self.calls_until
-    }
-
-    /// Returns whether a cluster has just called this node or answered it.
-    pub(super) fn is_called(&self, now: Time) -> bool {
-        now < self.called_until
-    }
-
-    /// Returns whether a new node waits for a cluster that has shown itself in any way.
-    pub(super) fn awaits_cluster(&self, now: Time) -> bool {
-        self.is_called(now) || self.stranger.is_some_and(|(_, until)| now < until)
-    }
-
-    /// Returns when one of these answers next changes.
+    /// Returns when the [reasons](Listening::reasons) next change.
     pub(super) fn next_deadline(&self, now: Time) -> Option<Time> {
-        let stranger = self.stranger.map(|(_, until)| until);
-        [self.until, self.calls_until, self.called_until].into_iter().chain(stranger).filter(|at| *at > now).min()
+        self.deadlines.into_iter().filter(|deadline| now < *deadline).min()
+    }
+
+    fn deadline(&self, reason: Reason) -> Time {
+        self.deadlines[reason as usize]
+    }
+
+    fn set(&mut self, reason: Reason, until: Time) {
+        self.deadlines[reason as usize] = until;
+    }
+
+    fn extend(&mut self, reason: Reason, until: Time) {
+        self.set(reason, self.deadline(reason).max(until));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(seconds: u64) -> Time {
+        Time::ZERO + Duration::from_secs(seconds)
+    }
+
+    fn started(probe_interval: u64, expects_calls: bool) -> Listening {
+        let mut listening = Listening::new(Duration::from_secs(probe_interval));
+        listening.start_as_new(at(0), expects_calls);
+        listening
+    }
+
+    #[test]
+    fn a_new_node_listens_for_two_periods_if_its_address_can_be_known() {
+        let nodes = [started(1, true), started(5, true), started(60, true), started(1, false)];
+        assert_eq!(nodes.map(|node| node.next_deadline(at(0))), [Some(at(2)), Some(at(10)), Some(at(10)), None]);
+    }
+
+    #[test]
+    fn stray_packets_prolong_the_listening_once() {
+        let mut listening = started(1, true);
+        listening.on_stray_packet(at(1));
+        listening.on_stray_packet(at(5));
+        assert_eq!(listening.deadline(Reason::Callers), at(7));
+    }
+
+    #[test]
+    fn a_stranger_is_awaited_until_it_is_a_member() {
+        let mut listening = started(1, true);
+        listening.on_ping_of_stranger(Some(PeerId(1)), at(1));
+        listening.on_member_up(PeerId(2), at(2));
+        assert!(listening.reasons(at(4)).has(Reason::Stranger));
+        listening.on_member_up(PeerId(1), at(3));
+        assert!(!listening.reasons(at(4)).has(Reason::Stranger));
+    }
+
+    #[test]
+    fn a_slow_lookup_and_a_late_first_peer_prolong_the_listening() {
+        let mut listening = started(1, true);
+        listening.await_lookups(Some(at(3)));
+        assert_eq!(listening.deadline(Reason::Callers), at(10));
+        listening.on_first_peer(at(20));
+        assert_eq!(
+            [Reason::Callers, Reason::HiddenMembers].map(|reason| listening.deadline(reason)),
+            [at(22), at(20) + CALL_TIME]
+        );
     }
 }

@@ -8,14 +8,14 @@ use super::message::{Answer, Probe, Standing};
 use super::{CALL_INTERVAL, Cx, LISTEN_TIME, Lifecycle, Phase, Request, earliest};
 use bruit_kit::Backoff;
 use bruit_proto::{Class, Duration, Origin, PeerId, Peers, Time};
-use bruit_swim::Swim;
+use bruit_swim::{Swim, call_index};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// About this many members call a missing seed in each interval, whatever the size of the cluster. The chance that none does
 /// while the seed listens is e^-12.
 const CALLERS: u32 = 3;
 /// The maximum number of seeds that a node calls in one interval.
-const MAX_CALLS: usize = 4;
+pub(super) const MAX_CALLS: usize = 4;
 /// The delay until a peer is asked again, if there was no answer or the member lists differed.
 const ASK_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
 /// The delay after an answer that does not count. Its sender reports a change by itself, so this only makes up for loss.
@@ -78,14 +78,14 @@ impl Probes {
 impl Lifecycle {
     pub(crate) fn on_probe(&mut self, from: Origin, probe: Probe, now: Time) {
         if probe.knows_cluster {
-            self.link.listening.on_called(now);
+            self.listening.on_called(now);
         }
         self.probes.received.push((from, probe));
     }
 
     pub(crate) fn on_ping_of_stranger(&mut self, from: Origin, now: Time) {
         if !self.link.knows_cluster() {
-            self.link.listening.on_ping_of_stranger(from.peer, now);
+            self.listening.on_ping_of_stranger(from.peer, now);
         }
     }
 
@@ -103,10 +103,11 @@ impl Lifecycle {
     pub(super) fn handle_answers(&mut self, cx: Cx<'_, '_>, swim: &Swim) {
         for (peer, Answer { token, standing, digest }) in std::mem::take(&mut self.probes.answers) {
             if standing == Standing::Member {
-                self.link.listening.on_called(cx.now);
+                self.listening.on_called(cx.now);
             }
             if !swim.contains(peer) {
-                if token == 0 && swim.member(peer).is_some() {
+                if token == 0 && (swim.is_missing(peer) || swim.member(peer).is_some()) {
+                    self.missing.on_member_found();
                     self.probes.found.insert(peer);
                     cx.notify(Request::Reconcile(peer));
                 }
@@ -114,13 +115,18 @@ impl Lifecycle {
                 continue;
             }
             self.seeds.on_answer(peer, token, standing);
-            if self.link.phase == Phase::Member {
+            if self.link.phase() == Phase::Member {
                 continue;
             }
-            if !self.link.offer(Witness { peer, standing, digest }, swim) {
+            let witness = Witness { peer, standing, digest };
+            if !self.link.accepts(witness) {
+                cx.notify(Request::OfferMissing(peer));
                 self.probes.next_ask = cx.now + ASK_INTERVAL;
                 self.probes.attempts = 0;
-            } else if digest != swim.digest() && self.probes.attempts > ESCALATION_THRESHOLD {
+                continue;
+            }
+            self.on_witness(witness, swim);
+            if digest != swim.digest() && self.probes.attempts > ESCALATION_THRESHOLD {
                 cx.notify(Request::Reconcile(peer));
             } else if digest != swim.digest() {
                 self.probes.next_ask = self.probes.next_ask.min(cx.now + ASK_BACKOFF.delay(self.probes.attempts));
@@ -131,7 +137,7 @@ impl Lifecycle {
     /// Handles the answer of a seed that is running, but is not a live member.
     fn on_seed_found(&mut self, cx: Cx<'_, '_>, swim: &Swim, peer: PeerId, token: u16, standing: Standing) {
         let Some(contact) = self.seeds.contact(token) else { return };
-        if standing == Standing::Member && self.link.phase == Phase::Member {
+        if standing == Standing::Member && self.link.phase() == Phase::Member {
             cx.notify(Request::Merging(peer));
         }
         // A node without peers is joining through its seeds already.
@@ -151,7 +157,7 @@ impl Lifecycle {
             for peer in std::mem::take(&mut self.probes.askers).into_iter().filter(|peer| swim.contains(*peer)) {
                 let may_answer = self.may_answer(cx, swim, peer);
                 if may_answer {
-                    cx.send(peer, answer);
+                    cx.notify(Request::Tell { to: peer, answer });
                 }
                 if !may_answer || standing != Standing::Member {
                     self.probes.askers.insert(peer);
@@ -161,13 +167,12 @@ impl Lifecycle {
         for (from, Probe { token, .. }) in std::mem::take(&mut self.probes.received) {
             let peer = from.peer.filter(|peer| swim.contains(*peer));
             let may_answer = peer.is_none_or(|peer| self.may_answer(cx, swim, peer));
-            if may_answer {
-                cx.reply(from.path, Answer { token, ..answer });
-            }
             if (!may_answer || standing != Standing::Member) && self.probes.askers.len() < MAX_ASKERS {
                 self.probes.askers.extend(peer);
             }
-            if let Some(stream) = from.path.stream() {
+            if may_answer {
+                cx.notify(Request::Reply { path: from.path, answer: Answer { token, ..answer } });
+            } else if let Some(stream) = from.path.stream() {
                 cx.close(stream);
             }
         }
@@ -175,12 +180,12 @@ impl Lifecycle {
 
     /// A member confirms a peer only once it would itself remember their cluster after a crash.
     fn may_answer(&mut self, cx: Cx<'_, '_>, swim: &Swim, peer: PeerId) -> bool {
-        self.link.phase != Phase::Member || self.is_on_disk(cx, swim, peer)
+        self.link.phase() != Phase::Member || self.is_on_disk(cx, swim, peer)
     }
 
     /// Sends the probes that are due. Returns when the next ones are.
     pub(super) fn send_probes(&mut self, cx: Cx<'_, '_>, swim: &Swim) -> Option<Time> {
-        let asks = self.link.phase != Phase::Member && !swim.is_empty();
+        let asks = self.link.phase() != Phase::Member && !swim.is_empty();
         if !asks {
             self.probes.ask_now();
         } else if cx.now >= self.probes.next_ask {
@@ -191,9 +196,9 @@ impl Lifecycle {
             self.call_missing_seeds(cx, swim);
         }
         self.probes.found.retain(|peer| !swim.contains(*peer));
-        let recalls = self.link.misses_stored_members() || !self.probes.found.is_empty();
+        let recalls = self.misses_stored_members() || !self.probes.found.is_empty();
         if recalls && cx.now >= self.probes.next_recall {
-            self.call_former_members(cx);
+            self.call_former_members(cx, swim);
         }
         let next_call = earliest(calls.then_some(self.probes.next_call), recalls.then_some(self.probes.next_recall));
         earliest(asks.then_some(self.probes.next_ask), next_call)
@@ -201,22 +206,27 @@ impl Lifecycle {
 
     /// Calls the stored members that have not appeared. The join ends at the first that answers, and needs TCP, so it may miss
     /// those that have carried on without this node. One that answers is called until it is live, even if it is reported as left.
-    fn call_former_members(&mut self, cx: Cx<'_, '_>) {
+    fn call_former_members(&mut self, cx: Cx<'_, '_>, swim: &Swim) {
         self.probes.next_recall = cx.now + CALL_INTERVAL;
         let probe = Probe { token: 0, knows_cluster: true };
         for peer in std::mem::take(&mut self.probes.found).into_iter().take(MAX_CALLS) {
             send(cx, peer, probe, true);
         }
-        if !self.link.misses_stored_members() {
+        if !self.misses_stored_members() {
             return;
         }
-        let count = self.link.lost.len();
-        let first = self.probes.recalls * MAX_CALLS % count;
+        let mut lost = swim.missing_to_call(cx.now);
+        lost.retain(|peer| self.link.has_lost(*peer));
+        let first = self.probes.recalls * MAX_CALLS;
         let uses_stream = self.probes.recalls.is_multiple_of(2);
         self.probes.recalls += 1;
-        for peer in self.link.lost.iter().cycle().skip(first).take(count.min(MAX_CALLS)) {
-            send(cx, *peer, probe, uses_stream);
+        for turn in first..first + lost.len().min(MAX_CALLS) {
+            send(cx, lost[call_index(turn as u64, lost.len())], probe, uses_stream);
         }
+    }
+
+    fn misses_stored_members(&self) -> bool {
+        !self.link.has_found_cluster() && self.link.lost().next().is_some()
     }
 
     /// Asks a peer whether it is a member. A new node asks its seeds, which also decide whether it may start a cluster.
@@ -249,7 +259,7 @@ impl Lifecycle {
     /// Calls the seeds that are not alive. One may have been rebuilt, and then knows nobody.
     fn call_missing_seeds(&mut self, cx: Cx<'_, '_>, swim: &Swim) {
         self.probes.next_call = cx.now + CALL_INTERVAL;
-        let is_member = self.link.phase == Phase::Member;
+        let is_member = self.link.phase() == Phase::Member;
         if is_member && cx.rng.below(swim.len() + 1) >= CALLERS {
             return;
         }
@@ -265,7 +275,7 @@ impl Lifecycle {
     }
 }
 
-fn send(cx: Cx<'_, '_>, to: PeerId, probe: Probe, uses_stream: bool) {
+pub(super) fn send(cx: Cx<'_, '_>, to: PeerId, probe: Probe, uses_stream: bool) {
     cx.notify(Request::Ping { to, seq: probe.seq(), stream: None });
     if uses_stream {
         let stream = Some(cx.open(to, Class::Ask, STREAM_TIMEOUT));

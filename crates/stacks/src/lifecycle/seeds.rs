@@ -1,5 +1,6 @@
 //! Tracks which of a node's seeds are live members.
 
+use super::decision::SeedEvidence;
 use super::message::{FULL_CLEARANCE, MAX_TOKEN, Standing};
 use bruit_proto::{PeerId, Peers};
 use bruit_swim::{Member, Status, Swim};
@@ -200,8 +201,14 @@ impl Seeds {
         self.consulted().map(|(_, clearance)| clearance + 1).fold(FULL_CLEARANCE, u8::min)
     }
 
-    pub(super) fn is_pending(&self) -> bool {
-        self.is_pending
+    pub(super) fn evidence(&self) -> SeedEvidence {
+        SeedEvidence {
+            is_pending: self.is_pending,
+            is_unresolved: !self.is_resolved(),
+            has_missing: self.has_missing(),
+            are_silent: !self.are_all_found() && self.consulted().next().is_none(),
+            are_searching: self.clearance() < FULL_CLEARANCE,
+        }
     }
 
     pub(super) fn is_resolved(&self) -> bool {

@@ -1,90 +1,13 @@
 //! How simulated nodes find or form their cluster.
 
+use super::agents::{Agents, STEP, secs};
+use bruit::Profile;
 use bruit::lifecycle::{Phase, Wait};
 use bruit::stacks::Full;
-use bruit::stacks::kv::{Kv, Mutation};
-use bruit::stacks::lifecycle::{Config, Seed};
+use bruit::stacks::kv::Mutation;
+use bruit::stacks::lifecycle::Seed;
 use bruit::testkit::{Cluster, Links};
-use bruit::{CoreConfig, Local, Profile};
-use std::sync::Arc;
 use std::time::Duration;
-
-const STEP: Duration = Duration::from_millis(5);
-
-fn secs(n: u64) -> Duration {
-    Duration::from_secs(n)
-}
-
-/// Agents with fixed addresses and the key-value store. Node `i` has the seeds `seeds[i]`.
-struct Agents {
-    cluster: Cluster,
-    seeds: Vec<Vec<u32>>,
-}
-
-impl Agents {
-    fn new(seeds: Vec<Vec<u32>>, bootstrap_expect: u32, seed: u64) -> Agents {
-        Agents::with_profile(Profile::Lan, seeds, bootstrap_expect, seed)
-    }
-
-    fn with_profile(profile: Profile, seeds: Vec<Vec<u32>>, bootstrap_expect: u32, seed: u64) -> Agents {
-        let has_seeds: Vec<bool> = seeds.iter().map(|seeds| !seeds.is_empty()).collect();
-        let make = move |local: &Local| {
-            let mut config = Config::default();
-            config.has_seeds = has_seeds[local.record.name()["node-".len()..].parse::<usize>().unwrap()];
-            config.may_be_seed = true;
-            config.bootstrap_expect = bootstrap_expect;
-            let kv = Kv::new(local.record.id(), Arc::default(), Full::take_kv(&mut local.restored.clone())).unwrap();
-            Full::full(local.seed, CoreConfig::of(profile), Default::default(), Arc::clone(&local.record), &local.restored)
-                .with_lifecycle(config, Box::new(drop))
-                .with_state(Arc::default(), &local.restored)
-                .with_kv(kv, Box::new(drop))
-        };
-        let mut agents = Agents { cluster: Cluster::with_protocol(seeds.len() as u32, make, |_, _, _| {}).seed(seed), seeds };
-        for i in 0..agents.seeds.len() as u32 {
-            agents.report_seeds(i);
-        }
-        agents
-    }
-
-    /// Returns `n` agents whose seed is the first, once they have formed a cluster.
-    fn star(n: usize, seed: u64) -> Agents {
-        let mut agents = Agents::new((0..n).map(|i| if i == 0 { vec![] } else { vec![0] }).collect(), 1, seed);
-        agents.until_members(0..n as u32);
-        agents.cluster.run(secs(10));
-        agents
-    }
-
-    fn report_seeds(&mut self, i: u32) {
-        let world = self.cluster.world();
-        let others = self.seeds[i as usize].iter().filter(|seed| **seed != i);
-        let seeds: Vec<Seed> = others.map(|seed| Seed::at(world.contact(i, *seed), world.address(*seed))).collect();
-        world.command(i, |full, cx| full.report_seeds(cx, &seeds));
-    }
-
-    fn restart(&mut self, i: u32) {
-        self.cluster.restart(i);
-        self.report_seeds(i);
-    }
-
-    fn phase(&mut self, i: u32) -> Phase {
-        self.cluster.protocol(i).lifecycle().status().phase
-    }
-
-    fn wait(&mut self, i: u32) -> Option<Wait> {
-        self.cluster.protocol(i).check_cluster().err()
-    }
-
-    /// Runs until all `nodes` are members, and stops within [`STEP`] of that.
-    #[track_caller]
-    fn until_members(&mut self, nodes: impl IntoIterator<Item = u32> + Clone) -> Duration {
-        let start = self.cluster.world().now();
-        while let Some(node) = nodes.clone().into_iter().find(|i| self.phase(*i) != Phase::Member) {
-            assert!(self.cluster.world().now() - start < secs(30), "node {node} waits for {:?}", self.wait(node));
-            self.cluster.run(STEP);
-        }
-        self.cluster.world().now() - start
-    }
-}
 
 #[test]
 fn rebuilt_seed_is_found_before_it_forms_a_cluster() {
@@ -228,20 +151,6 @@ fn a_full_disk_does_not_keep_nodes_from_their_cluster() {
         agents.cluster.world().disk(i).set_full(true);
     }
     assert!(agents.until_members(0..2) < secs(5));
-}
-
-#[test]
-fn a_newcomer_does_not_confirm_a_node_that_is_cut_off() {
-    let mut agents = Agents::new(vec![vec![], vec![0], vec![0], vec![2]], 1, 1);
-    agents.cluster.kill(3);
-    agents.until_members(0..3);
-    agents.cluster.partition(&[2, 3]);
-    agents.cluster.run(secs(60));
-    agents.restart(3);
-    agents.cluster.run(secs(60));
-    assert_eq!([2, 3].map(|i| agents.phase(i)), [Phase::CutOff, Phase::Searching]);
-    agents.cluster.heal();
-    agents.until_members(0..4);
 }
 
 #[test]

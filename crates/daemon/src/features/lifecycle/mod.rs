@@ -41,8 +41,8 @@ pub(super) const FEATURE: Feature = Feature {
 const SETTINGS: &[Setting] = &[
     Setting::new("bootstrap_expect", Number, |s, v| number(v, "a number of agents").map(|x| s.bootstrap_expect = x))
         .flag("--bootstrap-expect", "N").default("1").takes("a number of agents")
-        .help("Form a new cluster only when this many agents have met. It does not delay an agent that joins a running cluster or \
-               restarts from its data directory"),
+        .help("Form a new cluster only when this many agents have met. Above 1, a restarted agent whose seeds are silent does not \
+               resume alone. It does not delay an agent that reaches a running cluster"),
 ];
 
 fn errors(settings: &Settings, values: &Values) -> Vec<Fault> {

@@ -1,0 +1,195 @@
+//! Passes the list of missing members on to joiners, and lets a newcomer witness that those members are gone.
+//!
+//! ```text
+//! node with missing members                                     joiner
+//!   MissingDigest, with its answer to a probe              ->
+//!                                                          <-   MissingRequest, on a stream
+//!   MissingList                                            ->
+//!                                                               calls them, if the other node needs a witness
+//!   if enough nodes have met, it is a member again         <-   MissingConfirmed, if none has answered
+//! ```
+//!
+//! A cluster without missing members sends none of these messages.
+
+use super::link::Witness;
+use super::message::{Probe, Standing};
+use super::probes::{MAX_CALLS, send};
+use super::{CALL_INTERVAL, Cx, Lifecycle, Phase, Request, earliest};
+use crate::extension::Extension;
+use bruit_kit::Backoff;
+use bruit_proto::{Class, Duration, PeerId, Peers, StreamId, Time, mutant};
+use bruit_swim::Swim;
+use std::collections::VecDeque;
+
+/// The idle timeout of a request for a list, like that of a join.
+const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a list delays a joiner. If TCP is slow or blocked, the list follows later.
+const MAX_DELAY: Duration = Duration::from_secs(1);
+const FETCH_BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(60));
+/// The number of lists that are remembered as fetched, and that wait to be: one for each seed that a joiner consults.
+const MAX_LISTS: usize = 16;
+/// The number of datagrams that a missing member must ignore before a newcomer confirms its absence.
+const CALLS_PER_MEMBER: usize = 3;
+/// The number of members that a newcomer calls in one interval. The longest list takes 320 x 3 / 64 = 15 intervals.
+const CALLS_PER_INTERVAL: usize = 64;
+
+/// A peer's report that it has missing members.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Offer {
+    pub(crate) peer: PeerId,
+    pub(crate) digest: u32,
+    pub(crate) needs_witness: bool,
+}
+
+/// A newcomer's attempt to reach the missing members of a peer.
+#[derive(Debug)]
+struct RollCall {
+    offer: Offer,
+    /// The number of intervals without an answer.
+    rounds: usize,
+    /// When the next round is due. `None` once the members count as unreachable.
+    next_round: Option<Time>,
+}
+
+/// The lists of missing members that a node gets from its peers.
+#[derive(Debug, Default)]
+pub(super) struct MissingLists {
+    /// The digests of the lists that have arrived, oldest first.
+    fetched: VecDeque<u32>,
+    wanted: VecDeque<Offer>,
+    /// The request for the first of `wanted`.
+    stream: Option<StreamId>,
+    /// When `wanted` last ceased to be empty.
+    wanted_since: Time,
+    failures: u32,
+    next_fetch: Time,
+    roll_call: Option<RollCall>,
+}
+
+impl MissingLists {
+    /// Returns until when a joiner waits for a list that is on its way.
+    pub(super) fn awaited_until(&self, now: Time) -> Option<Time> {
+        let until = self.wanted_since + MAX_DELAY;
+        (!self.wanted.is_empty() && now < until).then_some(until)
+    }
+
+    /// Schedules another attempt if a request has ended without a list.
+    pub(super) fn on_closed(&mut self, stream: StreamId, now: Time) {
+        if self.stream.take_if(|open| *open == stream).is_some() {
+            self.wanted.rotate_left(1);
+            self.next_fetch = now + FETCH_BACKOFF.delay(self.failures);
+            self.failures = self.failures.saturating_add(1);
+        }
+    }
+
+    /// Handles the answer of a missing member, which is evidently not gone.
+    pub(super) fn on_member_found(&mut self) {
+        self.roll_call = None;
+    }
+
+    /// Requests the next list if that is due. Returns when it is otherwise.
+    fn fetch(&mut self, cx: Cx<'_, '_>, swim: &Swim) -> Option<Time> {
+        if self.stream.is_some() {
+            return None;
+        }
+        let offer = self.wanted.front()?;
+        if cx.now < self.next_fetch {
+            return Some(self.next_fetch);
+        }
+        if !swim.contains(offer.peer) {
+            self.wanted.pop_front();
+            return Some(cx.now);
+        }
+        let stream = cx.open(offer.peer, Class::Bulk, FETCH_TIMEOUT);
+        cx.label(stream, "request for missing members");
+        cx.notify(Request::FetchMissing(stream));
+        self.stream = Some(stream);
+        None
+    }
+}
+
+impl Lifecycle {
+    /// Returns the message that offers this node's missing members to a peer. A node that has just started does not know them yet.
+    pub(crate) fn missing_offer(&self, swim: &Swim) -> Option<Extension> {
+        if self.is_searching() {
+            return None;
+        }
+        Some(Extension::MissingDigest { missing: swim.missing_digest()?, needs_witness: self.link.phase() == Phase::CutOff })
+    }
+
+    pub(crate) fn on_missing_offer(&mut self, cx: Cx<'_, '_>, swim: &Swim, offer: Offer) {
+        let lists = &mut self.missing;
+        if lists.fetched.contains(&offer.digest) || swim.missing_digest() == Some(offer.digest) {
+            return self.act_as_witness(cx, offer);
+        }
+        if lists.wanted.is_empty() {
+            lists.wanted_since = cx.now;
+        }
+        if lists.wanted.len() < MAX_LISTS && lists.wanted.iter().all(|wanted| wanted.digest != offer.digest) {
+            lists.wanted.push_back(offer);
+        }
+    }
+
+    /// Notes that a list has arrived on `stream`. Returns whether it was requested.
+    pub(crate) fn on_missing_list(&mut self, cx: Cx<'_, '_>, stream: StreamId) -> bool {
+        let lists = &mut self.missing;
+        let Some(offer) = lists.stream.take_if(|open| *open == stream).and_then(|_| lists.wanted.pop_front()) else {
+            return false;
+        };
+        lists.failures = 0;
+        lists.fetched.push_back(offer.digest);
+        if lists.fetched.len() > MAX_LISTS {
+            lists.fetched.pop_front();
+        }
+        self.act_as_witness(cx, offer);
+        true
+    }
+
+    /// Starts calling the members of a list that this node has, or repeats the result.
+    fn act_as_witness(&mut self, cx: Cx<'_, '_>, offer: Offer) {
+        match &self.missing.roll_call {
+            _ if !offer.needs_witness || self.link.knows_cluster() => {}
+            Some(RollCall { next_round: Some(_), .. }) => {}
+            Some(done) if done.offer.digest == offer.digest => {
+                cx.notify(Request::ConfirmMissing { to: offer.peer, digest: offer.digest });
+            }
+            _ => self.missing.roll_call = Some(RollCall { offer, rounds: 0, next_round: Some(cx.now) }),
+        }
+    }
+
+    /// Handles a newcomer's report that it has not reached this node's missing members either. `live` is the digest of its members.
+    pub(crate) fn on_missing_confirmed(&mut self, swim: &Swim, peer: PeerId, live: u32) {
+        if self.count_nodes(swim) >= self.config.bootstrap_expect && !mutant("newcomer is never a witness") {
+            self.on_witness(Witness { peer, standing: Standing::New { clearance: 0 }, digest: live }, swim);
+        }
+    }
+
+    /// Fetches lists and calls their members, as far as that is due. Returns the next deadline.
+    pub(super) fn advance_missing(&mut self, cx: Cx<'_, '_>, swim: &Swim) -> Option<Time> {
+        if self.link.knows_cluster() {
+            self.missing.roll_call = None;
+        }
+        earliest(self.missing.fetch(cx, swim), self.advance_roll_call(cx, swim))
+    }
+
+    fn advance_roll_call(&mut self, cx: Cx<'_, '_>, swim: &Swim) -> Option<Time> {
+        let roll_call = self.missing.roll_call.as_mut()?;
+        if cx.now < roll_call.next_round? {
+            return roll_call.next_round;
+        }
+        let members = swim.missing_to_call(cx.now);
+        let has_called_all = roll_call.rounds * CALLS_PER_INTERVAL >= members.len() * CALLS_PER_MEMBER;
+        if has_called_all && CALL_INTERVAL * roll_call.rounds as u32 >= self.listening.duration() {
+            roll_call.next_round = None;
+            cx.notify(Request::ConfirmMissing { to: roll_call.offer.peer, digest: roll_call.offer.digest });
+            return None;
+        }
+        let count = members.len().min(CALLS_PER_INTERVAL);
+        for (index, peer) in members.iter().cycle().skip(roll_call.rounds * count).take(count).enumerate() {
+            send(cx, *peer, Probe { token: 0, knows_cluster: false }, index < MAX_CALLS);
+        }
+        roll_call.rounds += 1;
+        roll_call.next_round = Some(cx.now + CALL_INTERVAL);
+        roll_call.next_round
+    }
+}
