@@ -1,17 +1,19 @@
-//! The lifecycle campaign: nodes with the stack of an agent start, stop and return in enumerated scenarios, while clients use
-//! them. It checks the invariants N1 to N6: `bruit lab check --lifecycle`.
+//! The lifecycle campaign: nodes with the stack of an agent start, stop and return in enumerated scenarios, or in the
+//! seeded life of a [`fleet`], while clients use them. `bruit lab check --lifecycle` checks the invariants N1 to N6.
 //!
 //! The nodes join and leave by themselves. The campaign plays only DNS, the disks, the network, the clients and the operator, and
-//! judges each answer by what it knows of the scenario.
+//! judges each answer by what it knows of the run.
 
 mod at_rest;
 mod clients;
 mod excuses;
+pub mod fleet;
 mod hosts;
 mod leave;
 #[cfg(feature = "mutants")]
 pub mod mutants;
 mod operator;
+mod run;
 mod scenario;
 mod script;
 mod space;
@@ -20,7 +22,7 @@ mod writes;
 
 use crate::check::{Invariant, Violation, panic_message};
 use bruit_sim::runner;
-use script::Run;
+use run::{Run, Step};
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::str::FromStr;
@@ -65,7 +67,7 @@ impl FromStr for Selection {
     }
 }
 
-/// The result of one scenario.
+/// The result of one scenario or fleet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Verdict {
     /// The first violation, which ends the run.
@@ -102,16 +104,16 @@ pub struct Report {
 
 /// Runs a scenario and checks its invariants. `seed` determines the timing and all randomness.
 pub fn verify(scenario: &Scenario, seed: u64) -> Verdict {
-    finish(Run::new(scenario, seed))
+    finish(Run::of_scenario(scenario, seed), |run| run.play(scenario))
 }
 
 /// Runs a scenario like [`verify`], and records its timeline.
 pub fn replay(scenario: &Scenario, seed: u64) -> Verdict {
-    finish(Run::new(scenario, seed).with_timeline())
+    finish(Run::of_scenario(scenario, seed).with_timeline(), |run| run.play(scenario))
 }
 
-fn finish(mut run: Run<'_>) -> Verdict {
-    let violation = match catch_unwind(AssertUnwindSafe(|| run.play())) {
+fn finish(mut run: Run, play: impl FnOnce(&mut Run) -> Step) -> Verdict {
+    let violation = match catch_unwind(AssertUnwindSafe(|| play(&mut run))) {
         Ok(outcome) => outcome.err(),
         Err(panic) => Some(Violation { at: run.now(), invariant: Invariant::P1, node: None, message: panic_message(&*panic) }),
     };

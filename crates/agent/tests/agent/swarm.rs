@@ -24,6 +24,19 @@ fn short_campaign_passes() {
 }
 
 #[test]
+fn fleets_are_counted_and_one_is_replayed() {
+    let check = |campaign, seeds| {
+        let args = ["lab", "check", "--lifecycle", campaign, "--seed", "2", "--seeds", seeds, "-o", "json"];
+        low_priority(env!("CARGO_BIN_EXE_bruit")).args(args).output().expect("the binary runs")
+    };
+    let report: Value = serde_json::from_slice(&check("fleet", "3").stdout).unwrap();
+    assert_eq!([&report["fleets"], &report["first_seed"], &report["failures"]], [&json!(3), &json!(2), &json!([])]);
+    let replay: Value = serde_json::from_slice(&check("fleet", "1").stdout).unwrap();
+    assert!(replay["timeline"][0]["text"].as_str().unwrap().starts_with("a fleet of"), "{replay}");
+    assert_eq!(check("pairs", "3").status.code(), Some(2), "scenarios have one seed");
+}
+
+#[test]
 #[ignore = "a long campaign"]
 fn full_campaign_passes() {
     bruit(&["lab", "check", "--seeds", "240", "--seed", "1"]);

@@ -1,27 +1,31 @@
 //! The invariants that must hold once the nodes have had time after a change.
 
-use super::clients::{container_ports, healthy_instance};
-use super::script::{Run, Step};
-use super::truth::Truth;
+use super::hosts::Ports;
+use super::run::{Run, Step};
+use super::truth::{Origin, Truth};
 use super::writes::Write;
 use crate::check::Invariant::{N1, N2, N3};
-use crate::cluster::id;
+use std::collections::BTreeMap;
 
-impl Truth<'_> {
-    /// Returns whether a node has a database, and enough of its members to know that it is not the one that is cut off.
+impl Truth {
+    /// Returns whether a node has a database, and enough witnesses to know that it is not the one that is cut off.
     fn can_vouch(&self, node: u32) -> bool {
         let members = &self.host(node).members;
         // A second database gives way to the established one, even if the transfer from a faulty node cannot end.
         let must_yield = self.process(node).has_second_database
             && self.contacts(node).any(|other| self.is_faulty(other) && !self.process(other).is_blank());
         let has_database = (!self.process(node).is_blank() || self.is_in_service(node)) && !must_yield;
-        let has_company = members.iter().any(|member| self.healthy_side(node).contains(member));
-        let has_lost_only_peer = self.scenario.hosts() == 2 && self.process(node).is_blank();
-        has_database && (has_company || members.is_empty() || has_lost_only_peer)
+        let side = self.healthy_side(node);
+        let expected = self.process(node).bootstrap_expect as usize;
+        let has_company = side.iter().any(|other| members.contains_key(other)) || side.len() >= expected.max(2);
+        let misses_nobody =
+            members.is_empty() && (self.is_in_service(node) || expected <= 1 || self.has_all_seeds_among(node, &side));
+        let has_lost_only_peer = self.hosts.len() == 2 && self.process(node).is_blank();
+        has_database && (has_company || misses_nobody || has_lost_only_peer)
     }
 
     /// Returns whether a node has everything that it needs to become ready without the operator.
-    fn must_be_ready(&self, node: u32) -> bool {
+    pub(super) fn must_be_ready(&self, node: u32) -> bool {
         let side = self.healthy_side(node);
         let can_found = |founder: u32| {
             let is_healthy = |seed: &u32| !self.is_faulty(*seed);
@@ -29,11 +33,12 @@ impl Truth<'_> {
                 && self.seeds(founder).is_some_and(|seeds| seeds.iter().all(is_healthy))
                 && side.len() >= self.process(founder).bootstrap_expect as usize
         };
-        !self.is_faulty(node) && side.iter().any(|other| self.can_vouch(*other) || can_found(*other))
+        let is_fit = !self.is_faulty(node) && self.process(node).origin != Origin::Stray;
+        is_fit && side.iter().any(|other| self.can_vouch(*other) || can_found(*other))
     }
 }
 
-impl Run<'_> {
+impl Run {
     pub(super) fn check_at_rest(&self) -> Step {
         for node in self.truth.running() {
             let is_ready = self.clients[node as usize].answers.is_ready;
@@ -52,21 +57,20 @@ impl Run<'_> {
     fn check_catalog_is_current(&self, node: u32) -> Step {
         let answers = &self.clients[node as usize].answers;
         let Some(catalog) = &answers.catalog else { return Ok(()) };
-        if catalog.is_stale() {
+        if catalog.is_stale {
             if self.truth.fault.is_none() && self.truth.must_be_ready(node) {
                 return Err(self.violation(N3, node, "marks its services as stale in a working network".into()));
             }
             return Ok(());
         }
-        for member in 0..self.scenario.hosts() {
+        for member in self.truth.nodes() {
             let is_reachable = member == node || self.truth.contact_since(node, member).is_some();
-            let listed = healthy_instance(catalog, member).map(|instance| instance.port());
+            let Ports { service: listed, containers } = catalog.ports[member as usize];
             let actual = self.truth.host(member).process.as_ref().map(|process| process.port);
             if listed != actual && (listed.is_some() || (is_reachable && self.truth.is_in_service(member))) {
                 let message = format!("lists the port of n{member} as {listed:?} instead of {actual:?}, and not as stale");
                 return Err(self.violation(N2, node, message));
             }
-            let containers = container_ports(catalog, member);
             if containers.iter().any(|port| *port != listed) {
                 let message = format!("lists the ports of the containers of n{member} as {containers:?} instead of {listed:?}");
                 return Err(self.violation(N2, node, message));
@@ -78,7 +82,7 @@ impl Run<'_> {
     fn check_ring_is_current(&self, node: u32) -> Step {
         let ring = self.clients[node as usize].answers.ring.as_deref().unwrap_or_default();
         let is_ready = |member: &u32| self.clients[*member as usize].answers.is_ready;
-        match self.truth.healthy_side(node).into_iter().filter(is_ready).find(|member| !ring.contains(&id(*member))) {
+        match self.truth.healthy_side(node).into_iter().filter(is_ready).find(|member| !ring.contains(member)) {
             Some(member) => Err(self.violation(N2, node, format!("has a ring without n{member}"))),
             None => Ok(()),
         }
@@ -92,17 +96,49 @@ impl Run<'_> {
         if has_second_database && sources.clone().any(|source| self.hosts.has_conflicting_database(source)) {
             return Ok(());
         }
+        let mut writes = BTreeMap::new();
         for source in sources {
-            for &write in &self.truth.host(source).writes {
-                let is_superseded = match write {
-                    Write::Obsolete => Write::Delete.is_in(table),
-                    Write::Original | Write::Rival(_) if self.truth.is_merged_by_operator => true,
-                    Write::Rival(_) => self.is_saved(write) || self.has_concurrent_rival(node, write),
-                    _ => false,
-                };
-                if !is_superseded && !write.is_in(table) {
-                    return Err(self.violation(N1, node, format!("lacks the write {write:?}, which n{source} had")));
-                }
+            writes.extend(self.truth.host(source).writes.iter().map(|write| (*write, source)));
+        }
+        for (write, source) in writes {
+            let is_superseded = match write {
+                Write::Obsolete => Write::Delete.is_in(table),
+                Write::Original | Write::Rival(_) if self.truth.is_merged_by_operator => true,
+                Write::Rival(_) => self.is_saved(write) || self.has_concurrent_rival(node, write),
+                _ => false,
+            };
+            if !is_superseded && !write.is_in(table) {
+                return Err(self.violation(N1, node, format!("lacks the write {write:?}, which n{source} had")));
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that every node of a repaired cluster has every write, unless a crash has destroyed its last replica.
+    pub(super) fn check_no_write_is_lost(&self) -> Step {
+        let is_overwritten = |write: Write| write == Write::Original && self.truth.is_merged_by_operator;
+        for &write in &self.truth.writes {
+            let must_last = write.is_final() && !self.truth.forfeited.contains(&write) && !is_overwritten(write);
+            if must_last && let Some(node) = self.truth.running().find(|node| !write.is_in(self.hosts.kv(*node).table())) {
+                return Err(self.violation(
+                    N1,
+                    node,
+                    format!("lacks the write {write:?}, although a replica survived each crash"),
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that no node lists a member as live that does not run.
+    pub(super) fn check_failures_are_known(&self) -> Step {
+        for node in self.truth.running() {
+            if let Some(member) = self.hosts.live_members(node).into_iter().find(|member| !self.truth.is_running(*member)) {
+                return Err(self.violation(
+                    N2,
+                    node,
+                    format!("still lists n{member} as live, although it reaches other survivors"),
+                ));
             }
         }
         Ok(())

@@ -1,26 +1,31 @@
 //! The clients, which probe every running node, and the invariants that each answer must satisfy.
 
 use super::excuses::Excuse;
-use super::hosts::{Answers, CONTAINER_IDS, CONTAINERS, SERVICE};
-use super::script::{Run, Step};
+use super::hosts::Answers;
+use super::run::{Run, Step};
+use super::truth::Origin;
 use super::writes::Write;
 use crate::check::Invariant::{self, N1, N2, N3, N4};
-use crate::cluster::{id, name};
+use crate::cluster::id;
 use bruit_stacks::events::{Covered, EventId};
 use bruit_stacks::query::QueryId;
-use bruit_stacks::service::{Catalog, Instance};
+use bruit_stacks::service::DEFAULT_STALE_FOR;
 use std::time::Duration;
 
 /// An instance that is missing within this time of its node's becoming ready shows that the node was ready too early.
 const JUST_READY: Duration = Duration::from_millis(200);
 /// The interval at which a refused query is repeated.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+/// How long after its TTL a key may still be served. Each replica counts from when it received the key.
+const EXPIRY_TOLERANCE: Duration = Duration::from_secs(5);
 
 /// The client of one process.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Client {
     pub(super) answers: Answers,
     has_had_catalog: bool,
+    /// When the catalog was last seen without the mark that it is stale.
+    current_at: Duration,
     has_read: bool,
     /// The checksum of the replica when its writes were last listed, and the number of writes that had been made.
     listed: Option<(u64, usize)>,
@@ -37,20 +42,7 @@ pub(super) struct Client {
     summary: String,
 }
 
-/// Returns the instance on `node`, if the catalog lists it as healthy.
-pub(super) fn healthy_instance(catalog: &Catalog, node: u32) -> Option<&Instance> {
-    let name = name(node);
-    catalog.instances(SERVICE).iter().find(|instance| instance.node() == name && instance.is_healthy())
-}
-
-/// Returns the ports of a node's healthy containers, in the order of their ids.
-pub(super) fn container_ports(catalog: &Catalog, node: u32) -> [Option<u16>; CONTAINER_IDS.len()] {
-    let name = name(node);
-    let healthy = || catalog.instances(CONTAINERS).iter().filter(|instance| instance.node() == name && instance.is_healthy());
-    CONTAINER_IDS.map(|id| healthy().find(|instance| instance.id() == id).map(Instance::port))
-}
-
-impl Run<'_> {
+impl Run {
     /// Makes the writes on a node in one batch. Returns whether it accepted them.
     pub(super) fn write(&mut self, node: u32, writes: &[Write]) -> bool {
         let is_accepted = self.hosts.write(node, writes);
@@ -72,13 +64,17 @@ impl Run<'_> {
             }
             self.clients[node as usize].answers = answers;
             self.log_answers(node);
-            for &other in nodes.iter().filter(|other| **other != node && self.hosts.has_met(node, **other)) {
-                self.truth.add_contact(node, other, now);
+            for &other in nodes.iter().filter(|other| **other != node) {
+                let could_meet = self.truth.contact_since(node, other).is_none() && !self.truth.are_separated(node, other);
+                if could_meet && self.hosts.has_met(node, other) {
+                    self.truth.add_contact(node, other, now);
+                }
             }
         }
         for &node in &nodes {
             self.list_writes(node)?;
             self.check_store(node)?;
+            self.check_sessions(node)?;
         }
         for &node in &nodes {
             self.check_readiness(node)?;
@@ -132,6 +128,10 @@ impl Run<'_> {
     fn check_store(&mut self, node: u32) -> Step {
         let client = &mut self.clients[node as usize];
         let Answers { is_ready, has_shared_key, .. } = client.answers;
+        if self.truth.process(node).origin == Origin::Stray && !is_ready {
+            // It may serve the values that it was started with, as long as it attracts no traffic.
+            return Ok(());
+        }
         let Some(has_shared_key) = has_shared_key else {
             if std::mem::take(&mut client.has_read) {
                 let excuse = self.truth.excuse_interruption(node, self.now());
@@ -163,6 +163,15 @@ impl Run<'_> {
         Ok(())
     }
 
+    fn check_sessions(&self, node: u32) -> Step {
+        for (key, expiry) in &self.truth.sessions {
+            if self.now() > *expiry + EXPIRY_TOLERANCE && self.hosts.kv(node).get(key).is_ok_and(|row| row.is_some()) {
+                return Err(self.violation(N2, node, format!("serves {key}, which expired at {expiry:.0?}")));
+            }
+        }
+        Ok(())
+    }
+
     fn check_readiness(&self, node: u32) -> Step {
         let answers = &self.clients[node as usize].answers;
         let features = [
@@ -185,18 +194,21 @@ impl Run<'_> {
     }
 
     fn check_catalog(&mut self, node: u32) -> Step {
+        let now = self.now();
         let client = &mut self.clients[node as usize];
         let Some(catalog) = client.answers.catalog.clone() else {
-            if std::mem::take(&mut client.has_had_catalog) && self.truth.process(node).leaving_since.is_none() {
+            let has_expired = now >= client.current_at + DEFAULT_STALE_FOR;
+            if std::mem::take(&mut client.has_had_catalog) && !has_expired && self.truth.process(node).leaving_since.is_none() {
                 let excuse = self.truth.excuse_interruption(node, self.now());
                 return self.excuse(excuse, N3, node, || "no longer lists services".into());
             }
             return Ok(());
         };
         let is_first = !std::mem::replace(&mut client.has_had_catalog, true);
-        if catalog.is_stale() {
+        if catalog.is_stale {
             return Ok(());
         }
+        client.current_at = now;
         for member in self.expected_members(node) {
             let process = self.truth.process(member);
             let is_just_ready = !is_first
@@ -204,9 +216,8 @@ impl Run<'_> {
                 && process.ready_since.is_some_and(|since| self.now() < since + JUST_READY);
             // Later changes of the port take time to spread.
             let is_listed = |port: Option<u16>| port.is_some_and(|port| !is_just_ready || port == process.port);
-            if is_listed(healthy_instance(&catalog, member).map(Instance::port))
-                && container_ports(&catalog, member).into_iter().all(is_listed)
-            {
+            let ports = catalog.ports[member as usize];
+            if is_listed(ports.service) && ports.containers.into_iter().all(is_listed) {
                 continue;
             }
             let excuse = self.truth.excuse_omission(node, member, self.now());
@@ -225,7 +236,7 @@ impl Run<'_> {
         let answers = &self.clients[node as usize].answers;
         let Some(ring) = answers.ring.clone().filter(|_| answers.is_ring_synced || answers.is_ready) else { return Ok(()) };
         for member in self.expected_members(node) {
-            if self.truth.process(member).ready_since.is_some_and(|since| since < started) && !ring.contains(&id(member)) {
+            if self.truth.process(member).ready_since.is_some_and(|since| since < started) && !ring.contains(&member) {
                 let excuse = self.truth.excuse_missing_owner(node, member, self.now());
                 self.excuse(excuse, N2, node, || format!("has a ring without n{member}"))?;
             }
@@ -275,7 +286,7 @@ impl Run<'_> {
 
     fn check_events(&self, node: u32) -> Step {
         for (event, omitted, addressed) in &self.clients[node as usize].incomplete_events {
-            if let Some(Covered::Named(covered)) = self.hosts.world.protocol(node).events().covered(*event)
+            if let Some(Covered::Named(covered)) = self.hosts.stack(node).events().covered(*event)
                 && addressed.iter().all(|member| covered.contains(&id(*member)))
             {
                 return Err(self.violation(N2, node, format!("reports that all members have an event, without n{omitted}")));
@@ -298,7 +309,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Checks that a query to all members succeeds on every node, at the end of a scenario.
+    /// Checks that a query to all members succeeds on every node, at the end of a run.
     pub(super) fn ask_all_members(&mut self) -> Step {
         for client in &mut self.clients {
             client.asked = None;

@@ -2,8 +2,7 @@
 //!
 //! `docs/lifecycle.md` has the same list.
 
-use super::scenario::Storage;
-use super::truth::Truth;
+use super::truth::{Origin, Truth};
 use super::writes::Write;
 use std::time::Duration;
 
@@ -28,7 +27,7 @@ pub enum Excuse {
     UnknownMember,
     /// Nodes that served apart have been in contact for less than ten seconds.
     Reunion,
-    /// A node leaves as the last member, or as the last live one with writes on its disk that the others had before they left.
+    /// A node leaves as the last member, or as the last live one with writes on its disk that every absent member has had.
     LastReplica,
 }
 
@@ -47,11 +46,11 @@ impl Excuse {
     }
 }
 
-impl Truth<'_> {
+impl Truth {
     /// Returns whether a node that knows only of the nodes in `side` cannot tell its situation from the first start of a cluster.
     pub(super) fn looks_like_first_start(&self, node: u32, side: &[u32]) -> bool {
         side.iter().all(|other| self.process(*other).is_blank() && !self.holds(*other, Write::Original))
-            && self.seeds(node).is_some_and(|seeds| seeds.iter().all(|seed| side.contains(seed)))
+            && self.has_all_seeds_among(node, side)
             && side.len() >= self.process(node).bootstrap_expect as usize
     }
 
@@ -79,7 +78,7 @@ impl Truth<'_> {
 
     /// Excuses a node that serves the established database without a write that all founders had.
     pub(super) fn excuse_outdated(&self, node: u32, write: Write, is_ready: bool) -> Option<Excuse> {
-        let is_old = |other: u32| self.process(other).storage == Storage::OldCopy;
+        let is_old = |other: u32| self.process(other).origin == Origin::OldCopy;
         let could_catch_up = |other: u32| {
             self.holds(other, write)
                 && !self.process(other).is_blank()
@@ -92,25 +91,42 @@ impl Truth<'_> {
 
     /// Excuses a node whose answer about the cluster lacks `member`, which is in service.
     pub(super) fn excuse_omission(&self, node: u32, member: u32, now: Duration) -> Option<Excuse> {
-        let pair = [self.process(node), self.process(member)];
-        if let Some(since) = self.contact_since(node, member) {
+        if self.contact_since(node, member).is_some() {
             if self.removed.contains(&member) && self.has_new_contact(node, now, |other| self.is_in_service(other)) {
                 return Some(Excuse::Override);
             }
-            let is_ready_before = pair.iter().all(|process| process.ready_since.is_some_and(|ready| ready <= since));
-            let served_apart =
-                is_ready_before || pair.iter().any(|process| process.has_second_database && process.started < since);
-            return (served_apart && now < since + REUNION_TIME).then_some(Excuse::Reunion);
+            return self.are_reuniting(node, member, now).then_some(Excuse::Reunion);
         }
         let host = self.host(node);
         let was_only_peer = host.members.len() == 1 && self.process(node).is_blank();
         if self.process(node).is_overridden {
             Some(Excuse::Override)
-        } else if !host.members.contains(&member) {
-            Some(Excuse::UnknownMember)
+        } else if !host.members.contains_key(&member) {
+            (!self.must_await_seeds(node)).then_some(Excuse::UnknownMember)
         } else {
             (host.has_had_witness || was_only_peer).then_some(Excuse::PartitionSide)
         }
+    }
+
+    /// Returns whether two nodes served apart, and may not have noticed each other at the time `at`.
+    pub(super) fn are_reuniting(&self, a: u32, b: u32, at: Duration) -> bool {
+        let Some(since) = self.contact_since(a, b) else { return false };
+        let pair = [self.process(a), self.process(b)];
+        let is_ready_before = pair.iter().all(|process| process.ready_since.is_some_and(|ready| ready <= since));
+        let served_apart = is_ready_before || pair.iter().any(|process| process.has_second_database && process.started < since);
+        // A node that starts during a reunion joins one of its sides.
+        let joins_a_side = self.reunited_at.is_some_and(|reunion| {
+            at < reunion + REUNION_TIME && pair.iter().any(|process| process.started + REUNION_TIME > reunion)
+        });
+        (served_apart || joins_a_side) && at < since + REUNION_TIME
+    }
+
+    /// Returns whether a returning node that expects others has met nobody, although it has seeds that could answer.
+    fn must_await_seeds(&self, node: u32) -> bool {
+        let process = self.process(node);
+        let has_other_seeds = self.seeds(node).is_none() || process.resolved_seeds.iter().any(|seed| *seed != process.address);
+        let expects_others = process.bootstrap_expect > 1 && !process.has_given_up;
+        !process.is_blank() && expects_others && has_other_seeds && !self.host(node).has_had_witness
     }
 
     /// Excuses a node that stops serving because it merges with the cluster that it had taken for absent.
@@ -128,22 +144,22 @@ impl Truth<'_> {
     pub(super) fn excuse_missing_owner(&self, node: u32, member: u32, now: Duration) -> Option<Excuse> {
         let is_partitioned =
             self.contact_since(node, member).is_none_or(|since| since > self.process(node).started && now < since + REUNION_TIME);
-        let is_returning = !self.process(node).is_blank();
-        self.excuse_omission(node, member, now).or((is_partitioned && is_returning).then_some(Excuse::PartitionSide))
+        let has_had_ring = !self.process(node).is_blank() || self.process(node).ready_since.is_some();
+        self.excuse_omission(node, member, now).or((is_partitioned && has_had_ring).then_some(Excuse::PartitionSide))
     }
 
     /// Excuses a node that leaves successfully although no other replica has one of its writes.
     pub(super) fn excuse_lost_write(&self, node: u32, write: Write) -> Option<Excuse> {
         let is_leaving = |other: u32| self.contact_since(node, other).is_some() && self.process(other).leaving_since.is_some();
-        let is_last_member = self.host(node).members.iter().all(|member| is_leaving(*member));
-        let was_replicated = (0..self.scenario.size()).any(|other| other != node && self.holds(other, write));
-        let keeps_last_disk = self.contacts(node).all(is_leaving) && self.scenario.has_disk(node) && was_replicated;
-        (is_last_member || keeps_last_disk).then_some(Excuse::LastReplica)
+        let has_had_it = |other: u32| self.holds(other, write) && !self.process(node).is_diskless;
+        let needs_no_copy = |other: &u32| is_leaving(*other) || self.host(*other).is_destroyed || has_had_it(*other);
+        let has_successor = self.contacts(node).any(|other| self.is_in_service(other));
+        (!has_successor && self.host(node).members.keys().all(needs_no_copy)).then_some(Excuse::LastReplica)
     }
 
     /// Returns whether a request to all members of a node cannot succeed now, or could not a moment ago.
     pub(super) fn is_member_missing(&self, node: u32, now: Duration) -> bool {
         let is_missing = |member: &u32| self.contact_since(node, *member).is_none_or(|since| now < since + REUNION_TIME);
-        self.host(node).members.iter().any(is_missing)
+        self.host(node).members.keys().any(is_missing)
     }
 }

@@ -1,19 +1,19 @@
 //! The simulated hosts: builds each node as an agent does, looks up its seeds, and passes the clients' requests to it.
 
 use super::scenario::SeedList;
-use super::truth::Truth;
+use super::truth::{Dns, Truth};
 use super::writes::{SHARED_KEY, Write};
-use crate::cluster::{encryption_config, full_with, id, name, with_gauge};
+use crate::cluster::{encryption_config, full_with, id, name, restore_replica, with_gauge};
 use bruit_kv::{self as kv, Kv};
 use bruit_node::{Mode, Node};
-use bruit_proto::{Context, PeerId};
-use bruit_sim::{Links, ProcessStart, World};
+use bruit_proto::{Context, PeerId, Time};
+use bruit_sim::{Disk, Links, ProcessStart, World};
 use bruit_stacks::events::{EventId, Filter};
 use bruit_stacks::lifecycle::{self, Seed, SeedAddress};
 use bruit_stacks::query::{Answer, Listener, Outcome, Query, QueryId, Reply, Request};
 use bruit_stacks::service::{Catalog, DEFAULT_STALE_FOR, Service};
 use bruit_stacks::sharing::{self, RingStatus};
-use bruit_stacks::{CoreConfig, Full};
+use bruit_stacks::{CoreConfig, Full, state};
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -22,10 +22,50 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 
 /// The service that every node registers.
-pub(super) const SERVICE: &str = "web";
+const SERVICE: &str = "web";
 /// A service of which every node has several instances, at an address of their own.
-pub(super) const CONTAINERS: &str = "app";
-pub(super) const CONTAINER_IDS: [&str; 2] = ["app-1", "app-2"];
+const CONTAINERS: &str = "app";
+const CONTAINER_IDS: [&str; 2] = ["app-1", "app-2"];
+/// The node on which machine images are prepared. No run has that many others.
+const IMAGE_BUILDER: u32 = 9_999;
+
+/// The ports of a node's healthy instances.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Ports {
+    pub(super) service: Option<u16>,
+    pub(super) containers: [Option<u16>; CONTAINER_IDS.len()],
+}
+
+/// A catalog, indexed by node.
+#[derive(Clone, Debug)]
+pub(super) struct Listing {
+    pub(super) is_stale: bool,
+    pub(super) ports: Vec<Ports>,
+}
+
+impl Listing {
+    fn new(catalog: &Catalog, nodes: usize) -> Listing {
+        let healthy = |service| catalog.instances(service).iter().filter(|instance| instance.is_healthy());
+        let mut ports = vec![Ports::default(); nodes];
+        for instance in healthy(SERVICE) {
+            ports[number(instance.node()) as usize].service = Some(instance.port());
+        }
+        for instance in healthy(CONTAINERS) {
+            let index = CONTAINER_IDS.iter().position(|id| *id == instance.id()).expect("the instance was registered");
+            ports[number(instance.node()) as usize].containers[index] = Some(instance.port());
+        }
+        Listing { is_stale: catalog.is_stale(), ports }
+    }
+}
+
+/// Returns the node with this [`name`].
+pub(super) fn number(name: &str) -> u32 {
+    name.strip_prefix("node-").and_then(|digits| digits.parse().ok()).expect("the name is that of a simulated node")
+}
+
+fn job_event(node: u32) -> String {
+    format!("job-{node}")
+}
 
 /// What a node answers to the requests that change nothing. `None` is a refusal.
 #[derive(Clone, Debug, Default)]
@@ -33,8 +73,8 @@ pub(super) struct Answers {
     pub(super) is_ready: bool,
     pub(super) has_shared_key: Option<bool>,
     pub(super) accepts_writes: bool,
-    pub(super) catalog: Option<Catalog>,
-    pub(super) ring: Option<Vec<PeerId>>,
+    pub(super) catalog: Option<Listing>,
+    pub(super) ring: Option<Vec<u32>>,
     pub(super) is_ring_synced: bool,
     pub(super) reaches_all_members: bool,
 }
@@ -42,6 +82,8 @@ pub(super) struct Answers {
 /// The settings of the process that starts next.
 #[derive(Clone, Copy, Default)]
 struct Settings {
+    node: u32,
+    retention: Option<Duration>,
     lifecycle: lifecycle::Config,
     has_disk: bool,
     port: u16,
@@ -84,10 +126,16 @@ fn agent(start: &ProcessStart<'_>, settings: Settings, handler: QueryHandler) ->
     if !settings.lifecycle.has_seeds {
         config.alone = Duration::ZERO;
     }
-    let replica = Kv::new(id(start.node), Arc::new(config), Full::take_kv(&mut restored)).expect("the settings are valid");
+    let replica = Kv::new(id(settings.node), Arc::new(config), Full::take_kv(&mut restored)).expect("the settings are valid");
     let encryption = Some(encryption_config(start.seed, Mode::Require));
-    full_with(start, &CoreConfig::default(), &name(start.node), encryption, |full| {
-        let full = full.with_lifecycle(settings.lifecycle, Box::new(drop)).with_state(Arc::default(), &restored);
+    let mut core = CoreConfig::default();
+    let mut state = state::Config::default();
+    if let Some(retention) = settings.retention {
+        Arc::make_mut(&mut core.swim).tombstone = retention;
+        state.expire = retention;
+    }
+    full_with(start, &core, &name(settings.node), encryption, |full| {
+        let full = full.with_lifecycle(settings.lifecycle, Box::new(drop)).with_state(Arc::new(state), &restored);
         with_gauge(full, ("load1", 1.0), Box::new(drop))
             .with_kv(replica, Box::new(drop))
             .with_ring(Arc::default(), Some(RingStatus::Ready), &restored, Box::new(|_| {}))
@@ -96,11 +144,35 @@ fn agent(start: &ProcessStart<'_>, settings: Settings, handler: QueryHandler) ->
     })
 }
 
+/// Returns the disk of a node that has run alone from the time `at`, and has taken these writes as a smoke test.
+pub(super) fn build_image(seed: u64, at: Duration, writes: &[Write]) -> Disk {
+    let Hosts { mut world, settings, .. } = Hosts::new(1, seed);
+    settings.set(Settings { node: IMAGE_BUILDER, has_disk: true, port: 80, ..Settings::default() });
+    world.run(at);
+    world.start(0);
+    for write in writes {
+        world.run(Duration::from_secs(3));
+        let outcome = world.command(0, |full, cx| full.write(cx, &[write.mutation()], None));
+        assert!(matches!(outcome, Some(Ok(_))), "a node without seeds accepts writes");
+    }
+    world.run(Duration::from_secs(1));
+    world.stop(0);
+    world.disk(0).clone()
+}
+
+struct Machine {
+    id: PeerId,
+    address: u32,
+    /// When its process last looked up its seeds.
+    looked_up: Option<Duration>,
+}
+
 pub(super) struct Hosts {
+    /// Its hosts are indexed by address.
     pub(super) world: World<Full>,
     settings: Rc<Cell<Settings>>,
-    /// When each process last looked up its seeds.
-    lookups: Vec<Option<Duration>>,
+    /// Indexed by node.
+    machines: Vec<Machine>,
     finished_queries: Receiver<(u32, QueryId, bool)>,
     /// The id of the database that accepted each write.
     databases: BTreeMap<Write, u64>,
@@ -108,57 +180,97 @@ pub(super) struct Hosts {
 }
 
 impl Hosts {
-    pub(super) fn new(count: u32, seed: u64) -> Hosts {
+    pub(super) fn new(addresses: u32, seed: u64) -> Hosts {
         let (finished, finished_queries) = channel();
         let settings = Rc::new(Cell::new(Settings::default()));
         let next_settings = Rc::clone(&settings);
         let make = move |start: ProcessStart<'_>| {
-            let handler = QueryHandler { node: start.node, failed: BTreeSet::new(), finished: finished.clone() };
+            let handler = QueryHandler { node: next_settings.get().node, failed: BTreeSet::new(), finished: finished.clone() };
             agent(&start, next_settings.get(), handler)
         };
         Hosts {
-            world: World::new(count, seed, Links::default(), make),
+            world: World::new(addresses, seed, Links::default(), make),
             settings,
-            lookups: vec![None; count as usize],
+            machines: Vec::new(),
             finished_queries,
             databases: BTreeMap::new(),
             ring: sharing::Config::default(),
         }
     }
 
+    /// Adds a node, and returns its number.
+    pub(super) fn add(&mut self, address: u32) -> u32 {
+        let node = self.machines.len() as u32;
+        self.machines.push(Machine { id: id(node), address, looked_up: None });
+        node
+    }
+
+    pub(super) fn address(&self, node: u32) -> u32 {
+        self.machines[node as usize].address
+    }
+
+    /// Moves a node that does not run, with its disk, to another address.
+    pub(super) fn move_to(&mut self, node: u32, address: u32) {
+        *self.world.disk(address) = std::mem::take(self.disk(node));
+        self.machines[node as usize].address = address;
+    }
+
+    pub(super) fn disk(&mut self, node: u32) -> &mut Disk {
+        self.world.disk(self.address(node))
+    }
+
+    pub(super) fn stored_replica(&mut self, node: u32) -> Kv {
+        restore_replica(id(node), self.disk(node))
+    }
+
+    pub(super) fn stack(&self, node: u32) -> &Full {
+        self.world.protocol(self.address(node))
+    }
+
+    pub(super) fn monotonic(&self, node: u32) -> Time {
+        self.world.monotonic(self.address(node))
+    }
+
+    pub(super) fn command<R>(&mut self, node: u32, f: impl FnOnce(&mut Full, &mut Context<'_, Full>) -> R) -> R {
+        self.world.command(self.address(node), f)
+    }
+
     /// Starts the process that `truth` describes.
-    pub(super) fn start(&mut self, node: u32, truth: &Truth<'_>) {
+    pub(super) fn start(&mut self, node: u32, truth: &Truth) {
         let process = truth.process(node);
         let mut lifecycle = lifecycle::Config::default();
         lifecycle.has_seeds = truth.has_seeds(node);
         lifecycle.may_be_seed = true;
         lifecycle.bootstrap_expect = process.bootstrap_expect;
-        lifecycle.records_join = lifecycle.has_seeds && self.world.disk(node).rows().is_empty();
-        self.settings.set(Settings { lifecycle, has_disk: truth.scenario.has_disk(node), port: process.port });
-        self.lookups[node as usize] = None;
-        self.world.start(node);
+        lifecycle.records_join = lifecycle.has_seeds && self.disk(node).rows().is_empty();
+        let retention = truth.setup.retention;
+        self.settings.set(Settings { node, retention, lifecycle, has_disk: !process.is_diskless, port: process.port });
+        self.machines[node as usize].looked_up = None;
+        self.world.start(process.address);
     }
 
     /// Makes the lookups that are due.
-    pub(super) fn look_up_seeds(&mut self, truth: &mut Truth<'_>) {
+    pub(super) fn look_up_seeds(&mut self, truth: &mut Truth) {
         let now = self.world.now();
-        for node in 0..self.world.len() {
-            let is_due = || self.lookups[node as usize].is_none_or(|at| now >= at + self.world.protocol(node).lookup_interval());
+        for node in truth.nodes() {
+            let is_due =
+                || self.machines[node as usize].looked_up.is_none_or(|at| now >= at + self.stack(node).lookup_interval());
             if !(truth.is_running(node) && truth.has_seeds(node) && is_due()) {
                 continue;
             }
-            self.lookups[node as usize] = Some(now);
-            let is_name = truth.scenario.seeds == SeedList::Name;
-            let is_complete = !is_name || truth.dns_down_since.is_none();
-            if is_complete {
-                truth.process_mut(node).resolved_seeds = truth.seeds(node).unwrap_or_default();
+            self.machines[node as usize].looked_up = Some(now);
+            let is_name = truth.setup.seeds == SeedList::Name;
+            let is_complete = !is_name || !matches!(truth.dns, Dns::Down(_));
+            let addresses = truth.seeds(node).unwrap_or_default();
+            if is_complete && addresses != truth.process(node).resolved_seeds {
+                truth.process_mut(node).resolved_seeds = addresses;
                 truth.update_contacts(now);
             }
             let hosts = &truth.process(node).resolved_seeds;
             let per_seed = if is_name { vec![&hosts[..]] } else { hosts.chunks(1).collect() };
             let seeds: Vec<Seed> =
                 per_seed.into_iter().map(|hosts| Seed { is_name, is_complete, ..self.seed(node, hosts) }).collect();
-            self.world.command(node, |full, cx| full.report_seeds(cx, &seeds));
+            self.command(node, |full, cx| full.report_seeds(cx, &seeds));
         }
     }
 
@@ -166,52 +278,51 @@ impl Hosts {
         let mut seed = Seed::default();
         for &host in hosts {
             let address = self.world.address(host);
-            if host == node {
+            if host == self.address(node) {
                 seed.own.push(address);
             } else {
-                seed.others.push(SeedAddress { contact: self.world.contact(node, host), address });
+                seed.others.push(SeedAddress { contact: self.world.contact(self.address(node), host), address });
             }
         }
         seed
     }
 
     pub(super) fn kv(&self, node: u32) -> &Kv {
-        self.world.protocol(node).kv().expect("every node has a replica")
+        self.stack(node).kv().expect("every node has a replica")
     }
 
     pub(super) fn answers(&self, node: u32) -> Answers {
-        let full = self.world.protocol(node);
+        let full = self.stack(node);
         let has_ring = full.ring_control().is_some_and(|control| control.is_discovered());
-        let now = self.world.monotonic(node);
+        let now = self.monotonic(node);
         Answers {
             is_ready: full.readiness(now).is_ok(),
             is_ring_synced: full.is_ring_synced(now),
             has_shared_key: self.kv(node).get(SHARED_KEY).ok().map(|row| row.is_some()),
             accepts_writes: self.kv(node).check_write(&[Write::Recent.mutation()]).is_ok(),
-            catalog: full.catalog().ok(),
-            ring: has_ring.then(|| full.ring_members(&self.ring).iter().map(|member| member.record.id()).collect()),
+            catalog: full.catalog().ok().map(|catalog| Listing::new(&catalog, self.machines.len())),
+            ring: has_ring.then(|| full.ring_members(&self.ring).iter().map(|member| number(member.record.name())).collect()),
             reaches_all_members: full.check_cluster().is_ok(),
         }
     }
 
     /// Returns the node's own account of why it is not ready.
     pub(super) fn cause(&self, node: u32) -> String {
-        let full = self.world.protocol(node);
-        let now = self.world.monotonic(node);
+        let full = self.stack(node);
+        let now = self.monotonic(node);
         let store = self.kv(node).sync_status(now).awaiting;
         format!("{:?}, waiting for {:?}, its store for {store:?}", full.unready(now), full.lifecycle().status().wait)
     }
 
     /// Returns a line of the timeline.
     pub(super) fn describe(&self, node: u32, answers: &Answers) -> String {
-        let full = self.world.protocol(node);
+        let full = self.stack(node);
         let status = full.lifecycle().status();
         let wait = status.wait.map(|wait| format!(" ({wait:?})")).unwrap_or_default();
         let readiness = if answers.is_ready { "ready" } else { "not ready" };
         let services = answers.catalog.as_ref().map_or("refused".into(), |catalog| {
-            let healthy = catalog.instances(SERVICE).iter().filter(|instance| instance.is_healthy());
-            let ports: Vec<u16> = healthy.map(|instance| instance.port()).collect();
-            format!("{ports:?}{}", if catalog.is_stale() { " stale" } else { "" })
+            let ports: Vec<u16> = catalog.ports.iter().filter_map(|ports| ports.service).collect();
+            format!("{ports:?}{}", if catalog.is_stale { " stale" } else { "" })
         });
         let kv = self.kv(node);
         let store = format!("{:?} with {} keys in {:04x}", kv.state(), kv.table().len(), kv.id() as u16);
@@ -219,18 +330,22 @@ impl Hosts {
     }
 
     pub(super) fn live_members(&self, node: u32) -> Vec<u32> {
-        let swim = self.world.protocol(node).swim();
-        (0..self.world.len()).filter(|other| swim.member(id(*other)).is_some_and(|member| member.is_live())).collect()
+        let swim = self.stack(node).swim();
+        let is_live = |other: &u32| swim.member(self.machines[*other as usize].id).is_some_and(|member| member.is_live());
+        (0..self.machines.len() as u32).filter(is_live).collect()
     }
 
     pub(super) fn lists_as_left(&self, node: u32, other: u32) -> bool {
-        self.world.protocol(node).swim().member(id(other)).is_some_and(|member| member.status == bruit_stacks::swim::Status::Left)
+        self.stack(node)
+            .swim()
+            .member(self.machines[other as usize].id)
+            .is_some_and(|member| member.status == bruit_stacks::swim::Status::Left)
     }
 
     /// Returns whether a node lists the running process of another as live.
     pub(super) fn has_met(&self, node: u32, other: u32) -> bool {
-        let session = self.world.protocol(other).swim().me().record.session();
-        let member = self.world.protocol(node).swim().member(id(other));
+        let session = self.stack(other).swim().me().record.session();
+        let member = self.stack(node).swim().member(self.machines[other as usize].id);
         member.is_some_and(|member| member.is_live() && member.record.session() == session)
     }
 
@@ -238,7 +353,7 @@ impl Hosts {
         let register = |full: &mut Full, cx: &mut Context<'_, Full>| {
             instances(port).iter().try_for_each(|service| full.register_service(cx, service))
         };
-        self.world.command(node, register).expect("the node has room for its services");
+        self.command(node, register).expect("the node has room for its services");
     }
 
     /// Returns whether the node accepts the writes.
@@ -246,7 +361,7 @@ impl Hosts {
         let mutations: Vec<_> = writes.iter().map(|write| write.mutation()).collect();
         let database = self.kv(node).id();
         self.databases.extend(writes.iter().map(|write| (*write, database)));
-        matches!(self.world.command(node, |full, cx| full.write(cx, &mutations, None)), Some(Ok(_)))
+        matches!(self.command(node, |full, cx| full.write(cx, &mutations, None)), Some(Ok(_)))
     }
 
     pub(super) fn database_of(&self, write: Write) -> Option<u64> {
@@ -264,17 +379,28 @@ impl Hosts {
 
     /// Sends an event that waits for all members, unless the node refuses.
     pub(super) fn send_event(&mut self, node: u32) -> Option<EventId> {
-        self.world.protocol(node).check_cluster().ok()?;
+        self.stack(node).check_cluster().ok()?;
         let send = |full: &mut Full, cx: &mut bruit_proto::Context<'_, Full>| {
             full.in_events(cx, |events, cx| events.event_covered(cx, "probe", &[], Filter::default()))
         };
-        self.world.command(node, send).ok()
+        self.command(node, send).ok()
+    }
+
+    /// Sends an event that waits for nobody. Returns whether the node accepts it.
+    pub(super) fn send_job_event(&mut self, node: u32) -> bool {
+        let name = job_event(node);
+        self.command(node, |full, cx| full.in_events(cx, |events, cx| events.event(cx, &name, &[], Filter::default()))).is_ok()
+    }
+
+    pub(super) fn has_job_event(&self, node: u32, sender: u32) -> bool {
+        let name = job_event(sender);
+        self.stack(node).events().store().iter().any(|event| *event.name == *name)
     }
 
     /// Sends a query to all members, unless the node refuses. Returns its id and the nodes that it addresses.
     pub(super) fn ask(&mut self, node: u32) -> Option<(QueryId, Vec<u32>)> {
-        let started = self.world.command(node, |full, cx| full.query(cx, Query::new("probe")))?.ok()?;
-        Some((started.id, (0..self.world.len()).filter(|other| started.addressed.contains(&name(*other))).collect()))
+        let started = self.command(node, |full, cx| full.query(cx, Query::new("probe")))?.ok()?;
+        Some((started.id, started.addressed.iter().map(|name| number(name)).collect()))
     }
 
     /// Returns the node and id of each query that has finished since the last call, and whether all its members answered.

@@ -1,12 +1,14 @@
 //! Mutation testing of the lifecycle's invariants: each injected bug must violate the invariant that it is listed with.
 
-use super::{Scenario, verify};
+use super::{fleet, verify};
 use crate::check::Invariant::{self, N1, N2, N3, N4, N5, N6};
 use crate::check::Violation;
 use bruit_sim::runner;
 
 /// Each mutant must be caught with one of this many seeds.
 const MAX_RUNS: u64 = 50;
+/// The same for fleets, of which only some do what a mutant needs.
+const MAX_FLEETS: u64 = 500;
 
 /// A bug that can be injected into a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,7 +17,7 @@ pub struct Mutant {
     pub name: &'static str,
     /// The invariant that must catch it.
     pub invariant: Invariant,
-    /// The identifier of a scenario in which it shows.
+    /// The identifier of a scenario in which it shows, or [`fleet::NAME`].
     pub scenario: &'static str,
 }
 
@@ -35,6 +37,13 @@ pub const ALL: &[Mutant] = &[
     mutant(N4, "ready although features refuse requests", "seeds=none,n0=kill:kept:1,n1=kill:never"),
     mutant(N5, "force-leave does not end the wait", "seeds=all,n0=kill:kept:1,n1=kill:never"),
     mutant(N6, "failed handover reported as success", "seeds=all,n0=runs,n1=leave:never,cut=n1"),
+    mutant(N3, "newcomer is never a witness", fleet::NAME),
+    mutant(N2, "time ends the wait for missing members", fleet::NAME),
+    mutant(N1, "joiner with a stray database is ready", fleet::NAME),
+    mutant(N6, "last copy leaves while a replica lacks its data", fleet::NAME),
+    mutant(N6, "leave ignores an event that reached nobody", fleet::NAME),
+    mutant(N2, "suspend is not downtime", fleet::NAME),
+    mutant(N2, "survivors probe one member at a time", fleet::NAME),
 ];
 
 /// The result of testing one mutant.
@@ -60,16 +69,20 @@ pub fn run(first_seed: u64, threads: usize, mut progress: impl FnMut()) -> Vec<O
 }
 
 fn test(mutant: Mutant, first_seed: u64) -> Outcome {
-    let scenario: Scenario = mutant.scenario.parse().expect("the identifier is valid");
-    for run in 0..MAX_RUNS {
+    let verify = |seed| match mutant.scenario {
+        fleet::NAME => fleet::verify(seed),
+        scenario => verify(&scenario.parse().expect("the identifier is valid"), seed),
+    };
+    let max_runs = if mutant.scenario == fleet::NAME { MAX_FLEETS } else { MAX_RUNS };
+    for run in 0..max_runs {
         let seed = first_seed.wrapping_add(run);
         bruit_proto::plant(mutant.name);
-        let violation = verify(&scenario, seed).violation;
+        let violation = verify(seed).violation;
         bruit_proto::plant("");
         // A run that also fails without the mutant does not count as catching it.
-        if violation.as_ref().is_some_and(|it| it.invariant == mutant.invariant) && verify(&scenario, seed).violation.is_none() {
+        if violation.as_ref().is_some_and(|it| it.invariant == mutant.invariant) && verify(seed).violation.is_none() {
             return Outcome { mutant, runs: run + 1, caught: violation };
         }
     }
-    Outcome { mutant, runs: MAX_RUNS, caught: None }
+    Outcome { mutant, runs: max_runs, caught: None }
 }

@@ -1,7 +1,8 @@
 //! The operator, who reads only what a node waits for and does what that names, and the invariant N5.
 
-use super::scenario::{Return, SeedList, Stop};
-use super::script::{Run, Step};
+use super::hosts::number;
+use super::run::{Run, Step};
+use super::scenario::{SeedList, Stop};
 use super::truth::Process;
 use crate::check::Invariant::N5;
 use crate::cluster::{id, name};
@@ -51,17 +52,17 @@ impl Complaint {
     }
 }
 
-impl Run<'_> {
+impl Run {
     fn complaint(&self, node: u32) -> Option<Complaint> {
         let kv = self.hosts.kv(node);
-        if let Some(wait) = self.hosts.world.protocol(node).lifecycle().status().wait {
+        if let Some(wait) = self.hosts.stack(node).lifecycle().status().wait {
             Some(Complaint::Lifecycle(wait))
         } else if self.clients[node as usize].answers.is_ready {
             self.hosts.has_conflicting_database(node).then_some(Complaint::Conflict)
         } else if kv.state().is_readable() {
             Some(Complaint::Other)
         } else {
-            Some(kv.sync_status(self.hosts.world.monotonic(node)).awaiting.map_or(Complaint::Other, Complaint::Store))
+            Some(kv.sync_status(self.hosts.monotonic(node)).awaiting.map_or(Complaint::Other, Complaint::Store))
         }
     }
 
@@ -106,26 +107,20 @@ impl Run<'_> {
         let process = self.truth.process(node).clone();
         match remedy {
             Remedy::DropSeeds => {
-                let missing: Vec<_> = self.hosts.world.protocol(node).lifecycle().missing_seeds().collect();
-                let mut seeds = self.truth.seeds(node).filter(|_| self.scenario.seeds != SeedList::Name).unwrap_or_default();
+                let missing: Vec<_> = self.hosts.stack(node).lifecycle().missing_seeds().collect();
+                let mut seeds = self.truth.seeds(node).filter(|_| self.truth.setup.seeds != SeedList::Name).unwrap_or_default();
                 seeds.retain(|seed| !missing.contains(&self.hosts.world.address(*seed)));
                 self.restart(node, Process { edited_seeds: Some(seeds), ..process });
             }
             Remedy::Expect(bootstrap_expect) => self.restart(node, Process { bootstrap_expect, ..process }),
-            Remedy::ForceLeave => {
-                let swim = self.hosts.world.protocol(node).swim();
-                let is_dead = |other: &u32| swim.member(id(*other)).is_some_and(|member| member.status == Status::Dead);
-                for member in (0..self.scenario.hosts()).filter(is_dead).collect::<Vec<_>>() {
-                    self.force_leave(node, member);
-                }
-            }
+            Remedy::ForceLeave => self.remove_dead(node),
             Remedy::Merge => {
                 if complaint == Complaint::Conflict {
                     self.truth.is_merged_by_operator = true;
                 } else {
                     self.truth.process_mut(node).is_overridden = true;
                 }
-                self.hosts.world.command(node, |full, cx| full.merge_kv(cx));
+                self.hosts.command(node, |full, cx| full.merge_kv(cx));
             }
         }
     }
@@ -133,29 +128,46 @@ impl Run<'_> {
     /// Restarts a node with other settings.
     fn restart(&mut self, node: u32, process: Process) {
         self.stop(node, Stop::Kill);
-        if !self.scenario.has_disk(node) {
-            self.hosts.world.wipe(node);
+        if process.is_diskless {
+            self.hosts.world.wipe(process.address);
         }
         self.spawn(node, process);
     }
 
+    /// Runs `force-leave --dead` on a node.
+    pub(super) fn remove_dead(&mut self, node: u32) {
+        let swim = self.hosts.stack(node).swim();
+        let is_dead = |other: &u32| swim.member(id(*other)).is_some_and(|member| member.status == Status::Dead);
+        for member in self.truth.nodes().filter(is_dead).collect::<Vec<_>>() {
+            self.force_leave(node, member);
+        }
+        for member in self.hosts.command(node, |full, cx| full.give_up_missing(cx)) {
+            self.record_removal(node, number(&member));
+        }
+        self.truth.process_mut(node).has_given_up = true;
+    }
+
     fn force_leave(&mut self, node: u32, member: u32) {
-        if self.hosts.world.command(node, |full, cx| full.force_leave(cx, &name(member), false)).is_ok() {
-            self.truth.remove_member(node, member);
-            self.truth.removed.insert(member);
-            self.record_change(|| format!("the operator removes n{member} on n{node}"));
+        if self.hosts.command(node, |full, cx| full.force_leave(cx, &name(member), false)).is_ok() {
+            self.truth.process_mut(node).has_given_up = true;
+            self.record_removal(node, member);
         }
     }
 
-    /// Removes the founders that never return, on one of the running nodes.
-    pub(super) fn remove_lost(&mut self) -> Step {
+    fn record_removal(&mut self, node: u32, member: u32) {
+        self.truth.remove_member(node, member);
+        self.truth.removed.insert(member);
+        self.record_change(|| format!("the operator removes n{member} on n{node}"));
+    }
+
+    /// Removes members that never return, on one of the running nodes.
+    pub(super) fn remove_lost(&mut self, lost: impl Iterator<Item = u32>) -> Step {
         let running: Vec<u32> = self.truth.running().collect();
         if running.is_empty() {
             return Ok(());
         }
-        let node = running[self.rng.below(running.len() as u32) as usize];
-        for member in (0..self.scenario.size()).filter(|member| self.scenario.founders[*member as usize].returns == Return::Never)
-        {
+        let node = self.choose(&running);
+        for member in lost {
             self.force_leave(node, member);
         }
         self.come_to_rest(Duration::from_secs(1))

@@ -1,25 +1,77 @@
 //! What the campaign knows independently of the nodes: which processes run, what they hold, and which can reach each other.
+//!
+//! Nodes and addresses are numbered separately, because a fleet gives the address of one node to another.
 
-use super::scenario::{Block, Fault, Scenario, SeedList, Storage};
+use super::scenario::{Block, Fault, SeedList};
 use super::writes::Write;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::time::Duration;
 
+/// The settings that all nodes of a run share.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Setup {
+    pub(super) seeds: SeedList,
+    /// The number of addresses in [`SeedList::All`], which are the first ones.
+    pub(super) seed_count: u32,
+    pub(super) bootstrap_expect: u32,
+    /// The number of addresses in the network.
+    pub(super) addresses: u32,
+    /// How long nodes remember absent members and their state, if not as long as an agent does.
+    pub(super) retention: Option<Duration>,
+}
+
+/// What is on the disk with which a process starts.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Origin {
+    #[default]
+    Empty,
+    /// The data of the node's last process.
+    Kept,
+    /// A backup from before the latest writes, of this node or another.
+    OldCopy,
+    /// The current data of another node.
+    Clone,
+    /// A machine image, with a database of its own that has no values.
+    Image,
+    /// A machine image, with a database of its own that has a value.
+    Stray,
+}
+
+/// What a lookup of the seed name returns.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Dns {
+    /// The addresses of the running nodes.
+    Current,
+    /// The addresses of the nodes that ran at an earlier time.
+    Stale(Vec<u32>),
+    /// Lookups have failed since this time.
+    Down(Duration),
+}
+
 /// A running node.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Process {
     pub(super) started: Duration,
-    /// The disk that it started with. That of a first start is [`Storage::Wiped`].
-    pub(super) storage: Storage,
+    pub(super) address: u32,
+    pub(super) origin: Origin,
+    /// Whether it runs without a data directory.
+    pub(super) is_diskless: bool,
+    /// Whether it is about to be stopped, so that no handover can rely on it.
+    pub(super) will_stop: bool,
     /// The port of its service, which no earlier process or registration had.
     pub(super) port: u16,
     pub(super) bootstrap_expect: u32,
-    /// The seeds that the operator has configured in place of the scenario's.
+    /// The seeds that the operator has configured in place of the common ones.
     pub(super) edited_seeds: Option<Vec<u32>>,
     /// The result of its last lookup that succeeded.
     pub(super) resolved_seeds: Vec<u32>,
     /// When it was told to leave.
     pub(super) leaving_since: Option<Duration>,
+    /// Whether the operator lets it keep running if its handover fails.
+    pub(super) may_stay: bool,
+    /// Whether it has accepted the event of a job, which must reach another node.
+    pub(super) has_job_event: bool,
     /// Whether it has gone on from its handover to the leave itself.
     pub(super) has_ended_handover: bool,
     /// When it began to announce its leave.
@@ -30,11 +82,14 @@ pub(super) struct Process {
     pub(super) has_second_database: bool,
     /// Whether the operator has told it to proceed without its cluster.
     pub(super) is_overridden: bool,
+    /// Whether the operator has run `force-leave` on it, which also ends its wait for silent seeds.
+    pub(super) has_given_up: bool,
 }
 
 impl Process {
+    /// Returns whether it started without any data of its cluster.
     pub(super) fn is_blank(&self) -> bool {
-        matches!(self.storage, Storage::Wiped | Storage::None)
+        matches!(self.origin, Origin::Empty | Origin::Image | Origin::Stray)
     }
 }
 
@@ -42,43 +97,57 @@ impl Process {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Host {
     pub(super) process: Option<Process>,
-    /// The nodes that it has shared a cluster with, except those whose leave or removal could reach it.
-    pub(super) members: BTreeSet<u32>,
+    /// The nodes that it has shared a cluster with, except those whose leave or removal could reach it, and the address
+    /// that each had then.
+    pub(super) members: BTreeMap<u32, u32>,
     /// The writes that its replica has had.
     pub(super) writes: BTreeSet<Write>,
     /// Whether its last process left after other replicas had taken over its writes.
     pub(super) has_handed_over: bool,
-    /// Whether it has been in contact with another node since the network fault began.
+    /// Whether it has been in contact with another node since the network fault began, or had at most one peer to lose.
     pub(super) has_had_witness: bool,
+    /// Whether the machine and its disk are gone for good.
+    pub(super) is_destroyed: bool,
 }
 
-pub(super) struct Truth<'a> {
-    pub(super) scenario: &'a Scenario,
+pub(super) struct Truth {
+    pub(super) setup: Setup,
     pub(super) hosts: Vec<Host>,
-    /// The fault that the network has now.
+    /// The fault that the network has at one node now.
     pub(super) fault: Option<Fault>,
-    /// When lookups began to fail, if they still do.
-    pub(super) dns_down_since: Option<Duration>,
-    /// The writes that have been accepted.
+    /// The addresses on one side of the partition, if there is one.
+    pub(super) partition: Vec<u32>,
+    pub(super) dns: Dns,
+    /// The writes that have been accepted, except those of sessions.
     pub(super) writes: Vec<Write>,
+    /// The writes whose last replica was destroyed without a handover.
+    pub(super) forfeited: BTreeSet<Write>,
+    /// The key of each session, and when it expires.
+    pub(super) sessions: Vec<(String, Duration)>,
     /// The nodes that the operator has removed somewhere.
     pub(super) removed: BTreeSet<u32>,
     /// Whether the operator has merged two databases.
     pub(super) is_merged_by_operator: bool,
+    /// When two nodes that had both been ready last came into contact.
+    pub(super) reunited_at: Option<Duration>,
     /// Since when each ordered pair of processes has been in contact.
     contacts: BTreeMap<(u32, u32), Duration>,
 }
 
-impl<'a> Truth<'a> {
-    pub(super) fn new(scenario: &'a Scenario) -> Truth<'a> {
+impl Truth {
+    pub(super) fn new(setup: Setup) -> Truth {
         Truth {
-            scenario,
-            hosts: vec![Host::default(); scenario.hosts() as usize],
+            setup,
+            hosts: Vec::new(),
             fault: None,
-            dns_down_since: None,
+            partition: Vec::new(),
+            dns: Dns::Current,
             writes: Vec::new(),
+            forfeited: BTreeSet::new(),
+            sessions: Vec::new(),
             removed: BTreeSet::new(),
             is_merged_by_operator: false,
+            reunited_at: None,
             contacts: BTreeMap::new(),
         }
     }
@@ -103,8 +172,13 @@ impl<'a> Truth<'a> {
         self.host(node).process.is_some()
     }
 
+    /// Returns all nodes that the run has had.
+    pub(super) fn nodes(&self) -> Range<u32> {
+        0..self.hosts.len() as u32
+    }
+
     pub(super) fn running(&self) -> impl Iterator<Item = u32> + Clone {
-        (0..self.scenario.hosts()).filter(|node| self.is_running(*node))
+        self.nodes().filter(|node| self.is_running(*node))
     }
 
     /// Returns whether a node has been ready and is not leaving, so that answers about the cluster must include it.
@@ -120,25 +194,51 @@ impl<'a> Truth<'a> {
         self.host(node).writes.contains(&write)
     }
 
-    /// Returns the hosts that a node's seeds stand for now, or `None` if it has never resolved them.
+    /// Returns whether a node has a write on a disk that still exists.
+    pub(super) fn keeps(&self, node: u32, write: Write) -> bool {
+        self.holds(node, write) && !self.host(node).is_destroyed
+    }
+
+    /// Records that a machine is gone. Unless it has handed its writes over, those that only it had may be lost.
+    pub(super) fn destroy(&mut self, node: u32) {
+        self.host_mut(node).is_destroyed = true;
+        if !self.host(node).has_handed_over {
+            let is_last_copy = |write: &Write| !self.nodes().any(|other| self.keeps(other, *write));
+            let lost: Vec<Write> = self.host(node).writes.iter().copied().filter(is_last_copy).collect();
+            self.forfeited.extend(lost);
+        }
+    }
+
+    pub(super) fn running_addresses(&self) -> Vec<u32> {
+        self.running().map(|node| self.process(node).address).collect()
+    }
+
+    /// Returns whether every seed of a node is the address of one of `nodes`.
+    pub(super) fn has_all_seeds_among(&self, node: u32, nodes: &[u32]) -> bool {
+        let is_among = |seed: &u32| nodes.iter().any(|other| self.process(*other).address == *seed);
+        self.seeds(node).is_some_and(|seeds| seeds.iter().all(is_among))
+    }
+
+    /// Returns the addresses that a node's seeds stand for now, or `None` if it has never resolved them.
     pub(super) fn seeds(&self, node: u32) -> Option<Vec<u32>> {
         if let Some(seeds) = &self.process(node).edited_seeds {
             return Some(seeds.clone());
         }
-        let founders = (0..self.scenario.size()).collect();
-        match (self.scenario.seeds, self.dns_down_since) {
+        let founders = (0..self.setup.seed_count).collect();
+        match (self.setup.seeds, &self.dns) {
             (SeedList::None, _) if node == 0 => Some(Vec::new()),
             (SeedList::None | SeedList::First, _) => Some(vec![0]),
             (SeedList::All, _) => Some(founders),
-            (SeedList::Name, None) => Some(self.running().collect()),
-            (SeedList::Name, Some(since)) => (self.process(node).started < since).then_some(founders),
+            (SeedList::Name, Dns::Current) => Some(self.running_addresses()),
+            (SeedList::Name, Dns::Stale(addresses)) => Some(addresses.clone()),
+            (SeedList::Name, Dns::Down(since)) => (self.process(node).started < *since).then_some(founders),
         }
     }
 
     pub(super) fn has_seeds(&self, node: u32) -> bool {
         match &self.process(node).edited_seeds {
             Some(seeds) => !seeds.is_empty(),
-            None => node != 0 || self.scenario.seeds != SeedList::None,
+            None => node != 0 || self.setup.seeds != SeedList::None,
         }
     }
 
@@ -162,17 +262,19 @@ impl<'a> Truth<'a> {
     /// is returning.
     fn calls(&self, node: u32, other: u32) -> bool {
         let lacks_udp = self.fault.is_some_and(|fault| fault.block == Block::Udp && [node, other].contains(&fault.node));
-        self.process(node).resolved_seeds.contains(&other)
-            || (self.host(node).members.contains(&other) && !(lacks_udp && self.is_in_service(node)))
+        let address = self.process(other).address;
+        self.process(node).resolved_seeds.contains(&address)
+            || (self.host(node).members.get(&other) == Some(&address) && !(lacks_udp && self.is_in_service(node)))
     }
 
     /// Returns `node` and the running nodes that a chain of links leads to, in either direction.
     fn linked(&self, node: u32, is_link: impl Fn(u32, u32) -> bool) -> Vec<u32> {
         let mut side = vec![node];
-        while let Some(next) =
-            self.running().find(|a| !side.contains(a) && side.iter().any(|b| is_link(*a, *b) || is_link(*b, *a)))
-        {
-            side.push(next);
+        let mut rest: Vec<u32> = self.running().filter(|other| *other != node).collect();
+        let mut visited = 0;
+        while let Some(&a) = side.get(visited) {
+            side.extend(rest.extract_if(.., |b| is_link(a, *b) || is_link(*b, a)));
+            visited += 1;
         }
         side
     }
@@ -186,36 +288,50 @@ impl<'a> Truth<'a> {
         self.side(node).filter(|other| !self.is_faulty(*other)).collect()
     }
 
+    /// Returns whether the network drops everything between two running nodes.
+    pub(super) fn are_separated(&self, a: u32, b: u32) -> bool {
+        self.partition.contains(&self.process(a).address) != self.partition.contains(&self.process(b).address)
+    }
+
+    /// Starts to record which nodes have a witness for the losses that a new network fault causes.
+    pub(super) fn forget_witnesses(&mut self) {
+        for node in self.nodes() {
+            self.host_mut(node).has_had_witness = self.is_in_service(node) && self.contacts(node).count() <= 1;
+        }
+    }
+
     /// Recomputes the contacts after a process, a lookup or the network has changed.
     pub(super) fn update_contacts(&mut self, now: Duration) {
-        let is_cut = |node| self.fault == Some(Fault { block: Block::All, node });
-        let is_link = |a, b| !is_cut(a) && !is_cut(b) && (self.calls(a, b) || self.contact_since(a, b).is_some());
+        let is_link = |a, b| !self.are_separated(a, b) && (self.contact_since(a, b).is_some() || self.calls(a, b));
         let mut contacts = BTreeMap::new();
         for node in self.running() {
             for &other in &self.linked(node, is_link)[1..] {
                 contacts.insert((node, other), self.contact_since(node, other).unwrap_or(now));
             }
         }
-        for (node, _) in contacts.keys() {
-            self.hosts[*node as usize].has_had_witness = true;
+        for (&(a, b), &since) in &contacts {
+            self.host_mut(a).has_had_witness = true;
+            if since == now && self.is_in_service(a) && self.is_in_service(b) {
+                self.reunited_at = Some(now);
+            }
         }
         self.contacts = contacts;
     }
 
     /// Records a contact that nothing obliged the nodes to make. A returning node also tries the members that have left.
     pub(super) fn add_contact(&mut self, a: u32, b: u32, now: Duration) {
-        if self.contact_since(a, b).is_none() {
-            self.contacts.insert((a, b), now);
-            self.update_contacts(now);
-        }
+        self.contacts.insert((a, b), now);
+        self.update_contacts(now);
     }
 
     /// Records that the nodes in service that are in contact with this one are members of its cluster.
     pub(super) fn add_members(&mut self, node: u32) {
-        for other in 0..self.scenario.hosts() {
-            if self.is_in_service(node) && self.is_in_service(other) && self.contact_since(node, other).is_some() {
-                self.host_mut(node).members.insert(other);
-            }
+        if !self.is_in_service(node) {
+            return;
+        }
+        for other in self.contacts(node).filter(|other| self.is_in_service(*other)).collect::<Vec<_>>() {
+            let address = self.process(other).address;
+            self.host_mut(node).members.insert(other, address);
         }
     }
 

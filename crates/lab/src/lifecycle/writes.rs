@@ -1,10 +1,13 @@
 //! The writes that clients make to the key-value store.
 
 use bruit_kv::{Expected, Mutation, Table};
+use std::time::Duration;
 
 /// The key that the cluster's first client creates. A client that does not find it creates it again.
 pub(super) const SHARED_KEY: &str = "config";
 const DELETED_KEY: &str = "obsolete";
+/// The TTL of a [`Write::Session`].
+pub(super) const SESSION_TTL: Duration = Duration::from_secs(60);
 
 /// A put or delete. Each is made at most once in a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -23,6 +26,16 @@ pub(super) enum Write {
     Rival(u32),
     /// Accompanies [`Write::Rival`], under a key that no other node writes.
     Unrivalled(u32),
+    /// One of the puts that a fleet takes throughout its life.
+    Numbered(u32),
+    /// A put with a TTL.
+    Session(u32),
+    /// Deletes that session.
+    Logout(u32),
+    /// A put in the database of a machine image.
+    SmokeTest,
+    /// Deletes that put.
+    CleanUp,
 }
 
 impl Write {
@@ -30,19 +43,23 @@ impl Write {
         match self {
             Write::Original | Write::Rival(_) => SHARED_KEY.into(),
             Write::Obsolete | Write::Delete => DELETED_KEY.into(),
+            Write::SmokeTest | Write::CleanUp => "smoke-test".into(),
             Write::Recent => "recent".into(),
             Write::Last(node) => format!("last/n{node}"),
             Write::Unrivalled(node) => format!("new/n{node}"),
+            Write::Numbered(number) => format!("item/{number}"),
+            Write::Session(number) | Write::Logout(number) => format!("session/{number}"),
         }
     }
 
     pub(super) fn value(self) -> Option<Vec<u8>> {
-        (self != Write::Delete).then(|| format!("{self:?}").into_bytes())
+        (!matches!(self, Write::Delete | Write::Logout(_) | Write::CleanUp)).then(|| format!("{self:?}").into_bytes())
     }
 
     pub(super) fn mutation(self) -> Mutation {
         let only_if = matches!(self, Write::Original | Write::Rival(_)).then_some(Expected::Nothing);
-        Mutation { key: self.key(), value: self.value(), ttl: None, only_if }
+        let ttl = matches!(self, Write::Session(_)).then_some(SESSION_TTL);
+        Mutation { key: self.key(), value: self.value(), ttl, only_if }
     }
 
     /// Returns whether this is the last write of its key in `table`.
@@ -52,6 +69,9 @@ impl Write {
 
     /// Returns whether every replica must keep this write once it has it.
     pub(super) fn is_final(self) -> bool {
-        !matches!(self, Write::Obsolete | Write::Rival(_))
+        matches!(
+            self,
+            Write::Original | Write::Delete | Write::Recent | Write::Last(_) | Write::Unrivalled(_) | Write::Numbered(_)
+        )
     }
 }

@@ -1,7 +1,7 @@
 //! The lifecycle campaign covers what it claims to, passes, and catches injected bugs.
 
 use bruit_lab::lifecycle::{
-    self, Block, Fault, Founder, Return, Scenario, SeedList, Selection, Stop, Storage, all_with_two_founders, covering,
+    self, Block, Fault, Founder, Return, Scenario, SeedList, Selection, Stop, Storage, all_with_two_founders, covering, fleet,
 };
 use std::collections::BTreeSet;
 
@@ -171,6 +171,59 @@ fn scenarios_that_need_more_than_two_factors_pass() {
     for seed in 1..=5 {
         assert_pass(&scenarios.map(|text| text.parse().unwrap()), seed);
     }
+}
+
+fn assert_fleets_pass(first_seed: u64, count: u64) {
+    let failures = fleet::run(first_seed, count, 2, |_, _| {}).failures;
+    let line =
+        |it: &fleet::Failure| format!("{}\n  bruit lab check --lifecycle fleet --seed {} --seeds 1", it.violation, it.seed);
+    assert!(failures.is_empty(), "{}", failures.iter().map(line).collect::<Vec<_>>().join("\n"));
+}
+
+#[test]
+fn a_sample_of_fleets_passes() {
+    assert_fleets_pass(1, 40);
+}
+
+#[test]
+#[ignore = "a long campaign"]
+fn hundreds_of_fleets_pass() {
+    assert_fleets_pass(41, 400);
+}
+
+#[test]
+fn a_fleet_is_replayed_exactly() {
+    assert_eq!(lifecycle::Verdict { timeline: Vec::new(), ..fleet::replay(1) }, fleet::verify(1));
+}
+
+#[test]
+fn fleets_go_through_every_operation_and_outlive_their_first_machines() {
+    let mut unseen = vec![
+        "disk: Image",
+        "disk: Stray",
+        "disk: Clone",
+        "disk: OldCopy",
+        "most machines fail",
+        "all machines restart",
+        "is drained",
+        "handover failed",
+        "a job sends",
+        "becomes stale",
+        "is suspended",
+        "a partition",
+        "more time passes",
+        "the operator removes",
+    ];
+    for seed in 1..=40 {
+        let lines: Vec<String> = fleet::replay(seed).timeline.into_iter().map(|(_, line)| line).collect();
+        let size: u32 = lines[0].split(' ').find_map(|word| word.parse().ok()).unwrap();
+        assert!((0..size).all(|node| lines.contains(&format!("n{node} is destroyed"))), "seed {seed}");
+        unseen.retain(|text| !lines.iter().any(|line| line.contains(text)));
+        if unseen.is_empty() {
+            break;
+        }
+    }
+    assert_eq!(unseen, [""; 0]);
 }
 
 #[test]

@@ -10,6 +10,7 @@ mod sweep;
 use super::seed;
 use bruit_lab::article::CLAIMS;
 use bruit_lab::experiment::{Churn, Crash, Experiment, Horizon, Latency, Partition, Setup, Share, hint};
+use bruit_lab::lifecycle::{Selection, fleet};
 use clap::builder::PossibleValuesParser;
 use clap::{Args, Subcommand};
 use std::path::PathBuf;
@@ -240,9 +241,9 @@ pub(crate) struct ArticleOptions {
 
 #[derive(Args, Debug)]
 pub(crate) struct CheckOptions {
-    /// The number of cases. Each has its own seed.
-    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..))]
-    pub(crate) seeds: u32,
+    /// The number of cases or fleets. Each has its own seed. The default is 100.
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
+    pub(crate) seeds: Option<u32>,
     /// The first case's seed, or `random` to choose and print one.
     #[arg(long, default_value = "1", value_parser = seed)]
     pub(crate) seed: u64,
@@ -256,12 +257,37 @@ pub(crate) struct CheckOptions {
     ///
     /// SCENARIOS is `pairs` for a sample with every pair of factors, `all` for the whole campaign, or the identifier of one
     /// scenario, whose timeline is printed. `--seed` varies the timing.
+    ///
+    /// `fleet` runs random lives of 3 to 30 nodes instead, in which an autoscaler replaces every machine. With `--seeds 1`, it
+    /// prints the timeline.
     #[arg(long, value_name = "SCENARIOS", num_args = 0..=1, default_missing_value = "pairs")]
-    #[arg(conflicts_with_all = ["seeds", "partial", "ring"])]
-    pub(crate) lifecycle: Option<bruit_lab::lifecycle::Selection>,
+    #[arg(conflicts_with_all = ["partial", "ring"], value_parser = campaign)]
+    pub(crate) lifecycle: Option<Campaign>,
     /// Inject known bugs one at a time, and verify that each is caught. Requires the build feature `mutants`.
     #[arg(long)]
     pub(crate) mutants: bool,
+}
+
+impl CheckOptions {
+    pub(crate) fn seed_count(&self) -> u64 {
+        self.seeds.unwrap_or(100).into()
+    }
+}
+
+/// The value of `--lifecycle`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Campaign {
+    Scenarios(Selection),
+    Fleets,
+}
+
+fn campaign(text: &str) -> Result<Campaign, String> {
+    match text.parse() {
+        Ok(selection) => Ok(Campaign::Scenarios(selection)),
+        Err(_) if text == fleet::NAME => Ok(Campaign::Fleets),
+        Err(error) if text.contains('=') => Err(error),
+        Err(error) => Err(format!("{error}, or {}", fleet::NAME)),
+    }
 }
 
 #[derive(Args, Debug)]

@@ -2,7 +2,7 @@
 
 mod lifecycle;
 
-use crate::cli::{CheckOptions, Format, ReplayOptions};
+use crate::cli::{Campaign, CheckOptions, Format, ReplayOptions};
 use crate::lab::sweep::{self, table};
 use crate::output::{self, progress};
 use anyhow::{Context, Result};
@@ -21,19 +21,23 @@ const SHRINK_ATTEMPTS: u32 = 300;
 /// Runs `lab check`.
 pub(crate) fn run(options: &CheckOptions, format: Format) -> Result<ExitCode> {
     match (&options.lifecycle, options.mutants) {
-        (Some(selection), false) => return Ok(lifecycle::run(selection, options.seed, format)),
+        (Some(Campaign::Fleets), false) => return Ok(lifecycle::run_fleets(options.seed, options.seed_count(), format)),
+        (Some(Campaign::Scenarios(_)), _) if options.seeds.is_some() => {
+            output::usage_error("scenarios run with one seed: use --seed, or --lifecycle fleet")
+        }
+        (Some(Campaign::Scenarios(selection)), false) => return Ok(lifecycle::run(selection, options.seed, format)),
         (_, true) => return mutants(options, format),
         (None, false) => {}
     }
-    let bar = progress(options.seeds.into(), "cases");
+    let bar = progress(options.seed_count(), "cases");
     let setup = check::Options {
-        seeds: options.seeds.into(),
+        seeds: options.seed_count(),
         first_seed: options.seed,
         threads: output::threads(),
         effort: SHRINK_ATTEMPTS,
     };
     if format == Format::Text {
-        println!("{} cases from seed {}", options.seeds, options.seed);
+        println!("{} cases from seed {}", options.seed_count(), options.seed);
     }
     let print_failure = |seed, verdict: &Verdict| {
         bar.inc(1);
@@ -103,8 +107,8 @@ fn mutants(options: &CheckOptions, format: Format) -> Result<ExitCode> {
 
     // A mutant may panic, which is reported with its outcome.
     std::panic::set_hook(Box::new(|_| {}));
-    if let Some(selection) = &options.lifecycle {
-        return lifecycle::mutants(selection, options.seed, format);
+    if let Some(campaign) = &options.lifecycle {
+        return lifecycle::mutants(campaign, options.seed, format);
     }
     let bar = progress(ALL.len() as u64, "mutants");
     // The cases are not saved, so they are not minimised.

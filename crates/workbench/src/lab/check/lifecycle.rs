@@ -1,8 +1,9 @@
-//! `bruit lab check --lifecycle`: runs the scenarios of the lifecycle campaign, or prints the timeline of one.
+//! `bruit lab check --lifecycle`: runs the scenarios or fleets of the lifecycle campaign, or prints the timeline of one.
 
 use crate::cli::Format;
 use crate::output::{self, progress};
-use bruit_lab::lifecycle::{self, Failure, Report, Scenario, Selection};
+use bruit_lab::check::Violation;
+use bruit_lab::lifecycle::{self, Excuse, Failure, Report, Selection, Verdict, fleet};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -12,7 +13,7 @@ const MAX_PRINTED: usize = 20;
 
 pub(super) fn run(selection: &Selection, seed: u64, format: Format) -> ExitCode {
     if let Selection::One(scenario) = selection {
-        return replay(scenario, seed, format);
+        return print_timeline(&scenario.to_string(), seed, &lifecycle::replay(scenario, seed), format);
     }
     let scenarios = selection.scenarios();
     if format == Format::Text {
@@ -25,39 +26,78 @@ pub(super) fn run(selection: &Selection, seed: u64, format: Format) -> ExitCode 
     output::exit_code(report.failures.is_empty())
 }
 
-fn replay_command(scenario: &Scenario, seed: u64) -> String {
-    format!("bruit lab check --lifecycle {scenario} --seed {seed}")
+pub(super) fn run_fleets(first_seed: u64, count: u64, format: Format) -> ExitCode {
+    if count == 1 {
+        return print_timeline(fleet::NAME, first_seed, &fleet::replay(first_seed), format);
+    }
+    if format == Format::Text {
+        println!("{count} fleets from seed {first_seed}");
+    }
+    let bar = progress(count, "fleets");
+    let report = fleet::run(first_seed, count, output::threads(), |seed, verdict| {
+        bar.inc(1);
+        if let Some(violation) = &verdict.violation {
+            bar.suspend(|| eprintln!("seed {seed}: {violation}"));
+        }
+    });
+    bar.finish_and_clear();
+    print_fleet_report(&report, first_seed, format);
+    output::exit_code(report.failures.is_empty())
+}
+
+fn by_name(excused: &BTreeMap<Excuse, u64>) -> BTreeMap<&'static str, u64> {
+    excused.iter().map(|(excuse, count)| (excuse.name(), *count)).collect()
+}
+
+/// Prints violations, each with the arguments that replay it.
+fn print_failures<'a>(failures: impl ExactSizeIterator<Item = (&'a Violation, String)>) {
+    let omitted = failures.len().saturating_sub(MAX_PRINTED);
+    for (violation, arguments) in failures.take(MAX_PRINTED) {
+        println!("{violation}\n  bruit lab check --lifecycle {arguments}");
+    }
+    if omitted > 0 {
+        println!("and {omitted} more, which `-o json` lists");
+    }
+}
+
+fn print_fleet_report(report: &fleet::Report, first_seed: u64, format: Format) {
+    let hours = report.virtual_time.as_secs_f64() / 3600.0;
+    if format == Format::Json {
+        let failure = |failure: &fleet::Failure| json!({ "seed": failure.seed, "violation": failure.violation.to_string() });
+        return output::json(&json!({
+            "fleets": report.fleets,
+            "first_seed": first_seed,
+            "virtual_hours": hours,
+            "excused": by_name(&report.excused),
+            "failures": report.failures.iter().map(failure).collect::<Vec<_>>(),
+        }));
+    }
+    print_failures(report.failures.iter().map(|it| (&it.violation, format!("{} --seed {} --seeds 1", fleet::NAME, it.seed))));
+    println!("{} fleets, {hours:.1} virtual hours, {} failed", report.fleets, report.failures.len());
 }
 
 fn print_report(report: &Report, seed: u64, format: Format) {
     let hours = report.virtual_time.as_secs_f64() / 3600.0;
     if format == Format::Json {
         let failure = |Failure { scenario, violation }: &Failure| json!({ "scenario": scenario.to_string(), "violation": violation.to_string() });
-        let excused: BTreeMap<&str, u64> = report.excused.iter().map(|(excuse, count)| (excuse.name(), *count)).collect();
         return output::json(&json!({
             "scenarios": report.scenarios,
             "seed": seed,
             "virtual_hours": hours,
-            "excused": excused,
+            "excused": by_name(&report.excused),
             "failures": report.failures.iter().map(failure).collect::<Vec<_>>(),
         }));
     }
-    for Failure { scenario, violation } in report.failures.iter().take(MAX_PRINTED) {
-        println!("{violation}\n  {}", replay_command(scenario, seed));
-    }
-    if report.failures.len() > MAX_PRINTED {
-        println!("and {} more, which `-o json` lists", report.failures.len() - MAX_PRINTED);
-    }
+    print_failures(report.failures.iter().map(|it| (&it.violation, format!("{} --seed {seed}", it.scenario))));
     println!("{} scenarios, {hours:.1} virtual hours, {} failed", report.scenarios, report.failures.len());
 }
 
-fn replay(scenario: &Scenario, seed: u64, format: Format) -> ExitCode {
-    let verdict = lifecycle::replay(scenario, seed);
+fn print_timeline(scenario: &str, seed: u64, verdict: &Verdict, format: Format) -> ExitCode {
     let violation = verdict.violation.as_ref().map(ToString::to_string);
     if format == Format::Json {
         let timeline: Vec<Value> =
             verdict.timeline.iter().map(|(at, text)| json!({ "at_ms": at.as_millis() as u64, "text": text })).collect();
-        output::json(&json!({ "scenario": scenario.to_string(), "seed": seed, "timeline": timeline, "violation": violation }));
+        output::json(&json!({ "scenario": scenario, "seed": seed, "timeline": timeline, "violation": violation }));
     } else {
         for (at, text) in &verdict.timeline {
             println!("{:8.3}  {text}", at.as_secs_f64());
@@ -68,10 +108,10 @@ fn replay(scenario: &Scenario, seed: u64, format: Format) -> ExitCode {
 }
 
 #[cfg(feature = "mutants")]
-pub(super) fn mutants(selection: &Selection, seed: u64, format: Format) -> anyhow::Result<ExitCode> {
+pub(super) fn mutants(campaign: &super::Campaign, seed: u64, format: Format) -> anyhow::Result<ExitCode> {
     use bruit_lab::lifecycle::mutants::{ALL, Outcome, run};
 
-    if *selection != Selection::Pairs {
+    if *campaign != super::Campaign::Scenarios(Selection::Pairs) {
         output::usage_error("each mutant has its own scenario: use --lifecycle without a value");
     }
     let bar = progress(ALL.len() as u64, "mutants");

@@ -1,0 +1,261 @@
+//! What scenarios and fleets share: starting and stopping processes, and advancing time while the clients check each answer.
+
+use super::clients::Client;
+use super::excuses::Excuse;
+use super::hosts::Hosts;
+use super::scenario::Stop;
+use super::truth::{Dns, Host, Origin, Process, Setup, Truth};
+use super::writes::Write;
+use crate::check::{Invariant, Violation};
+use bruit_proto::Rng;
+use bruit_sim::Disk;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// With the time for its writes, this makes the database more than a minute old, and so established.
+const AGEING_TIME: Duration = Duration::from_secs(56);
+/// How long the nodes may take to come to rest after a change. Failure detection at a node that is cut off is the slowest step.
+const REST_TIMEOUT: Duration = Duration::from_secs(60);
+/// A time in which a write reaches all disks, even if anti-entropy has to deliver it.
+const REPLICATION_TIME: Duration = Duration::from_secs(3);
+/// Clients probe after this fraction of the time since the last change, within [`PROBE_INTERVALS`], and after every event.
+const PROBE_FRACTION: u32 = 16;
+const PROBE_INTERVALS: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(100));
+/// The cost of a probe grows with the square of the nodes. Each node beyond this number delays it by [`PROBE_DELAY`].
+const CLOSELY_PROBED: usize = 4;
+const PROBE_DELAY: Duration = Duration::from_millis(8);
+
+/// The outcome of a step, which fails at the first violation.
+pub(super) type Step = Result<(), Violation>;
+
+/// A copy of a disk, and what it holds.
+#[derive(Clone, Default)]
+pub(super) struct Backup {
+    pub(super) disk: Disk,
+    pub(super) host: Host,
+}
+
+/// One run of a scenario or a fleet.
+pub(super) struct Run {
+    pub(super) hosts: Hosts,
+    pub(super) truth: Truth,
+    pub(super) clients: Vec<Client>,
+    pub(super) excuses: BTreeSet<Excuse>,
+    pub(super) timeline: Option<Vec<(Duration, String)>>,
+    pub(super) rng: Rng,
+    last_change: Duration,
+    last_port: u16,
+}
+
+impl Run {
+    pub(super) fn new(setup: Setup, mut rng: Rng) -> Run {
+        Run {
+            hosts: Hosts::new(setup.addresses, rng.bits()),
+            truth: Truth::new(setup),
+            clients: Vec::new(),
+            excuses: BTreeSet::new(),
+            timeline: None,
+            rng,
+            last_change: Duration::ZERO,
+            last_port: 8000,
+        }
+    }
+
+    pub(super) fn with_timeline(self) -> Run {
+        Run { timeline: Some(Vec::new()), ..self }
+    }
+
+    pub(super) fn now(&self) -> Duration {
+        self.hosts.world.now()
+    }
+
+    pub(super) fn log(&mut self, line: impl FnOnce() -> String) {
+        if let Some(timeline) = &mut self.timeline {
+            timeline.push((self.hosts.world.now(), line()));
+        }
+    }
+
+    pub(super) fn violation(&self, invariant: Invariant, node: u32, message: String) -> Violation {
+        Violation { at: self.now(), invariant, node: Some(node), message }
+    }
+
+    /// Logs an action of the script or the operator, and updates the contacts.
+    pub(super) fn record_change(&mut self, line: impl FnOnce() -> String) {
+        self.log(line);
+        self.last_change = self.now();
+        self.truth.update_contacts(self.last_change);
+    }
+
+    pub(super) fn choose<T: Copy>(&mut self, values: &[T]) -> T {
+        values[self.rng.below(values.len() as u32) as usize]
+    }
+
+    pub(super) fn choose_time(&mut self, milliseconds: &[u64]) -> Duration {
+        Duration::from_millis(self.choose(milliseconds))
+    }
+
+    pub(super) fn shuffled(&mut self, mut nodes: Vec<u32>) -> Vec<u32> {
+        for last in (1..nodes.len()).rev() {
+            nodes.swap(last, self.rng.below(last as u32 + 1) as usize);
+        }
+        nodes
+    }
+
+    /// Lets the running nodes form a cluster, write keys and age. Returns a backup of each from before the last writes.
+    pub(super) fn establish_cluster(&mut self) -> Result<Vec<Backup>, Violation> {
+        let founders: Vec<u32> = self.truth.running().collect();
+        self.come_to_rest(Duration::ZERO)?;
+        self.write_everywhere(&[Write::Original, Write::Obsolete])?;
+        self.idle(AGEING_TIME / 2);
+        let backups = founders.iter().map(|node| self.back_up(*node)).collect();
+        self.log(|| "the disks are backed up".into());
+        self.write_everywhere(&[Write::Delete, Write::Recent])?;
+        // The offset varies the phase of the nodes' periodic timers.
+        let offset = Duration::from_millis(self.rng.below(2000).into());
+        self.idle(AGEING_TIME / 2 + offset);
+        Ok(backups)
+    }
+
+    fn write_everywhere(&mut self, writes: &[Write]) -> Step {
+        let writer = self.choose(&self.truth.running().collect::<Vec<_>>());
+        if !self.write(writer, writes) {
+            return Err(self.violation(Invariant::N4, writer, "is ready, but refuses a write".into()));
+        }
+        // Until a write has spread, not finding it is no false answer.
+        self.idle(REPLICATION_TIME);
+        self.come_to_rest(Duration::ZERO)
+    }
+
+    /// Separates these addresses from all others.
+    pub(super) fn partition(&mut self, addresses: Vec<u32>) {
+        self.hosts.world.partition(&addresses);
+        self.truth.partition = addresses;
+    }
+
+    /// Ends all faults of the network and of DNS.
+    pub(super) fn repair(&mut self) {
+        self.hosts.world.heal();
+        self.truth.fault = None;
+        self.truth.partition.clear();
+        self.truth.dns = Dns::Current;
+        self.record_change(|| "the network and DNS work again".into());
+    }
+
+    fn next_port(&mut self) -> u16 {
+        self.last_port += 1;
+        self.last_port
+    }
+
+    /// Moves the services of a node to a new port.
+    pub(super) fn change_port(&mut self, node: u32) {
+        self.truth.process_mut(node).port = self.next_port();
+        self.hosts.register(node, self.last_port);
+    }
+
+    /// Adds a node with a new name, without starting it.
+    pub(super) fn add_node(&mut self, address: u32) -> u32 {
+        self.truth.hosts.push(Host::default());
+        self.clients.push(Client::default());
+        self.hosts.add(address)
+    }
+
+    /// Copies the disk of a node, which may lack the latest writes in its memory.
+    pub(super) fn back_up(&mut self, node: u32) -> Backup {
+        let mut host = Host { process: None, ..self.truth.host(node).clone() };
+        let stored = self.hosts.stored_replica(node);
+        host.writes.retain(|write| !matches!(write, Write::Numbered(_)) || write.is_in(stored.table()));
+        Backup { disk: self.hosts.disk(node).clone(), host }
+    }
+
+    /// Replaces the disk of a node that does not run.
+    pub(super) fn restore(&mut self, node: u32, backup: Backup) {
+        *self.hosts.disk(node) = backup.disk;
+        *self.truth.host_mut(node) = backup.host;
+    }
+
+    /// Returns a process with the common settings.
+    pub(super) fn new_process(&self, origin: Origin) -> Process {
+        Process { origin, bootstrap_expect: self.truth.setup.bootstrap_expect, ..Process::default() }
+    }
+
+    /// Starts a process with the disk that its host has now.
+    pub(super) fn spawn(&mut self, node: u32, process: Process) {
+        let address = self.hosts.address(node);
+        let process = Process { started: self.now(), address, port: self.next_port(), resolved_seeds: Vec::new(), ..process };
+        let line = format!("n{node} starts at address {address} with service port {} (disk: {:?})", process.port, process.origin);
+        let host = self.truth.host_mut(node);
+        host.process = Some(process);
+        host.has_handed_over = false;
+        host.has_had_witness = false;
+        // The write just before a crash may not have reached the disk. The next probe finds it if it did.
+        host.writes.retain(|write| !matches!(write, Write::Last(_)));
+        self.clients[node as usize] = Client::default();
+        self.hosts.start(node, &self.truth);
+        self.record_change(|| line);
+    }
+
+    pub(super) fn stop(&mut self, node: u32, stop: Stop) {
+        let address = self.hosts.address(node);
+        match stop {
+            Stop::PowerCut => self.hosts.world.unplug(address),
+            Stop::Leave => _ = self.hosts.world.stop(address),
+            _ => self.hosts.world.kill(address),
+        }
+        self.truth.host_mut(node).process = None;
+        self.record_change(|| format!("n{node} stops ({stop:?})"));
+    }
+
+    /// Advances time without clients.
+    pub(super) fn idle(&mut self, span: Duration) {
+        let end = self.now() + span;
+        while self.now() < end {
+            self.hosts.look_up_seeds(&mut self.truth);
+            self.hosts.world.run(Duration::from_secs(1).min(end - self.now()));
+            self.hosts.world.take_events();
+        }
+    }
+
+    /// Advances time to the next probe, and checks the answers.
+    pub(super) fn step(&mut self) -> Step {
+        self.hosts.look_up_seeds(&mut self.truth);
+        let interval = ((self.now() - self.last_change) / PROBE_FRACTION).clamp(PROBE_INTERVALS.0, PROBE_INTERVALS.1);
+        let further_nodes = self.truth.running().skip(CLOSELY_PROBED).count() as u32;
+        self.hosts.world.run(PROBE_DELAY * further_nodes);
+        let mut has_run = false;
+        self.hosts.world.run_until(interval, |_| std::mem::replace(&mut has_run, true));
+        self.hosts.world.take_events();
+        self.probe_all()?;
+        self.finish_leaves()
+    }
+
+    pub(super) fn wait(&mut self, span: Duration) -> Step {
+        let end = self.now() + span;
+        while self.now() < end {
+            self.step()?;
+        }
+        Ok(())
+    }
+
+    /// Runs until `check` passes. Returns its last violation if it does not within [`REST_TIMEOUT`].
+    pub(super) fn eventually(&mut self, check: impl Fn(&Self) -> Step) -> Step {
+        self.within(REST_TIMEOUT, check)
+    }
+
+    /// Runs until `check` passes. Returns its last violation if it does not within `timeout`.
+    pub(super) fn within(&mut self, timeout: Duration, check: impl Fn(&Self) -> Step) -> Step {
+        let end = self.now() + timeout;
+        loop {
+            self.step()?;
+            match check(self) {
+                Err(_) if self.now() < end => {}
+                outcome => return outcome,
+            }
+        }
+    }
+
+    /// Runs for at least `span`, and until everything holds that must hold once the nodes have had time.
+    pub(super) fn come_to_rest(&mut self, span: Duration) -> Step {
+        self.wait(span)?;
+        self.eventually(Self::check_at_rest)
+    }
+}
