@@ -230,11 +230,14 @@ pub(crate) enum Client {
     /// Exits 7 if the member still responds.
     ForceLeave {
         /// The member's name.
-        #[arg(required_unless_present = "dead")]
+        #[arg(required_unless_present_any = ["dead", "left"])]
         name: Option<String>,
         /// Mark every dead member as left. An agent that has lost its members for good then carries on without them.
         #[arg(long, conflicts_with = "name")]
         dead: bool,
+        /// Prune every member that has left, so that none of them stops a key rotation.
+        #[arg(long, conflicts_with_all = ["name", "dead", "force"])]
+        left: bool,
         /// Also remove it from the member list.
         #[arg(long)]
         prune: bool,

@@ -238,6 +238,7 @@ fn request(command: &Client) -> Result<Result<Request, Failure>> {
         Client::Log { filter: Some(filter) } => Request::with_body("PUT", "/v1/log", &NewLogFilter { filter: filter.clone() }),
         Client::Join { addresses } => Request::with_body("POST", "/v1/join", &Join { addresses: addresses.clone() }),
         Client::Leave { force, .. } => Request::with_body("POST", "/v1/leave", &Leave { force: *force }),
+        Client::ForceLeave { left: true, .. } => Request::new("POST", "/v1/force-leave/left"),
         Client::ForceLeave { name, prune, force, .. } => {
             let name = name.clone().unwrap_or_default();
             Request::with_body("POST", "/v1/force-leave", &ForceLeave { name, prune: *prune, force: *force })

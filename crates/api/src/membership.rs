@@ -245,5 +245,12 @@ pub(crate) fn operations() -> Vec<Operation> {
             )
             .body::<ForceLeave>()
             .json::<ForcedLeave>("The member has been marked as left."),
+        Operation::new("post", "/v1/force-leave/left")
+            .scope("admin")
+            .summary(
+                "Prune every member that has left, including those that only the history names. Returns 503 unless the agent is \
+                 in contact with its cluster.",
+            )
+            .json::<Vec<ForcedLeave>>("The members that have been pruned, sorted by name."),
     ]
 }

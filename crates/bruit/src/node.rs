@@ -8,6 +8,7 @@ pub(crate) mod member_watch;
 pub(crate) mod network_fault;
 pub(crate) mod operator_log;
 pub(crate) mod release;
+mod removal;
 pub(crate) mod seeds;
 pub(crate) mod settings;
 pub(crate) mod tree;
@@ -24,11 +25,11 @@ use crate::runtime::watch;
 use crate::types::error::{CallError, Stopped};
 use crate::types::event::Event;
 use bruit_node::{Counters, Group, KeyId, KeyRing};
-use bruit_proto::{Context, PeerId, Tags, Time};
+use bruit_proto::{PeerId, Tags, Time};
 use bruit_stacks::Full;
 use bruit_stacks::events::{EventId, Filter};
-use bruit_stacks::history::{self, Operation};
-use bruit_stacks::swim::{Member, Refused, SuspicionRecord};
+use bruit_stacks::history;
+use bruit_stacks::swim::{Member, SuspicionRecord};
 use bruit_store::Damage;
 use events::send_rate_limited;
 use extension::{Extension, Extensions};
@@ -234,37 +235,6 @@ impl Node {
         let tags: Tags = tags.into_iter().collect();
         self.extensions.iter().try_for_each(|extension| extension.check_tags(&tags))?;
         Ok(self.handle.command(move |full, cx| full.set_tags(cx, tags)).await??)
-    }
-
-    /// Marks a failed member as left, and with `prune` also removes it from the member list. A live member refutes this.
-    ///
-    /// On return, the action is recorded in the history and any ring slots held for the member are released.
-    ///
-    /// A node that has restarted or joined since a member left does not list that member. It can still prune it, if the member's
-    /// last entry in the history is a leave. The member's endpoint state is then not removed.
-    ///
-    /// # Errors
-    /// Returns [`CallError`] and changes nothing if the member is unknown, or this node is leaving or has stopped. After
-    /// [`CallError::NotRecorded`] the member is marked as left, but the history entry could not be written.
-    ///
-    /// # Cancel safety
-    /// The member may or may not have been marked, and the action recorded.
-    pub async fn force_leave(&self, name: &str, prune: bool) -> Result<(), CallError> {
-        if self.is_partial().await? {
-            return Err(CallError::Partial("a force-leave"));
-        }
-        let name = name.to_owned();
-        let operation = if prune { Operation::Prune } else { Operation::ForceLeave };
-        let (departed, extensions) = (name.clone(), Arc::clone(&self.extensions));
-        let remove = move |full: &mut Full, cx: &mut Context<'_, Full>| {
-            match full.force_leave(cx, &departed, prune) {
-                Err(Refused::Unknown(_)) if prune && operator_log::has_left(full, &departed) => {}
-                result => result?,
-            }
-            extensions.iter().try_for_each(|extension| extension.on_force_leave(full, cx, PeerId::named(&departed)))
-        };
-        self.handle.command(remove).await??;
-        self.record(operation, name).await.map(|_| ())
     }
 
     /// Pings a member directly, regardless of its status. Returns the round-trip time, or `None` if no reply arrives within a

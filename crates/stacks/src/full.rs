@@ -9,6 +9,7 @@ use crate::beside::{
 };
 use crate::catch_up::CatchUp;
 use crate::core::{Core, CoreConfig, Membership};
+use crate::removal::RecordedRemovals;
 use bruit_events::{self as events, EventId, Events, Filter};
 use bruit_history::{self as history, EntryId, History, Operation};
 use bruit_hyparview as hyparview;
@@ -48,6 +49,7 @@ impl Full {
         let history = History::new(me, session, history, &restored.part::<at::Own<Full>>());
         let mut full = Beside::with(seed, core, history, None).with_default_lifecycle(restored);
         full.add_host(CatchUp);
+        full.add_host(RecordedRemovals);
         full
     }
 
@@ -115,20 +117,6 @@ impl Full {
     /// Announces a leave at once. See [`Core::leave`]. [`depart`](Full::depart) hands the data over first.
     pub fn leave(&mut self, cx: &mut Context<'_, Self>) {
         self.in_core(cx, Core::leave);
-    }
-
-    /// Marks the member `name` as left; `prune` also removes it from the member list and from endpoint state.
-    ///
-    /// # Errors
-    /// Fails if no member has this name, or if this node is leaving.
-    pub fn force_leave(&mut self, cx: &mut Context<'_, Self>, name: &str, prune: bool) -> Result<(), swim::Refused> {
-        self.in_core(cx, |core, cx| core.force_leave(cx, name, prune))?;
-        self.give_up_silent_seeds(cx);
-        #[cfg(feature = "state")]
-        if prune {
-            self.in_also(cx, |state, cx| state.prune(cx, PeerId::named(name)));
-        }
-        Ok(())
     }
 
     /// Pings the member `name`, and returns the sequence number of the ping. See [`Core::ping`].

@@ -17,6 +17,7 @@ pub mod lifecycle;
 mod never;
 mod participants;
 pub mod query;
+mod removal;
 #[cfg(feature = "state")]
 pub mod service;
 #[cfg(feature = "state")]

@@ -3,18 +3,27 @@
 use super::{Failure, Output, Request, decode, find, members, print_reply, report_failure};
 use crate::cli::Client;
 use bruit_api::membership::{ForceLeave, Member};
+use futures_util::{StreamExt, stream};
 use std::process::ExitCode;
+
+/// The number of requests in flight. For each, the agent sends a ping every 300 ms, which is pending for a probe period. With
+/// periods of five seconds, these are 200 of the 256 pings that it allows.
+const MAX_CONCURRENT_REQUESTS: usize = 12;
 
 /// Prints the reply for each member. A member that is refused, because it responds, is skipped and decides the exit code.
 pub(super) async fn run(options: ForceLeave, agent: Option<&str>, format: Output) -> Result<ExitCode, Failure> {
     let list = Request::get(members::path(None, Some("dead"), false));
     let dead: Vec<Member> = decode(&find::agent(agent).await?.request(&list).await?.into_body()?)?;
     let ForceLeave { prune, force, .. } = options;
-    let mut code = ExitCode::SUCCESS;
-    for Member { name, .. } in dead {
+    let requests = dead.into_iter().map(|Member { name, .. }| async move {
         let request = Request::with_body("POST", "/v1/force-leave", &ForceLeave { name: name.clone(), prune, force });
-        let reply = find::agent(agent).await?.request(&request).await?;
-        if let Err(failure) = print_reply(&Client::ForceLeave { name: Some(name), dead: false, prune, force }, reply, format) {
+        find::agent(agent).await?.request(&request).await.map(|reply| (name, reply))
+    });
+    let mut replies = stream::iter(requests).buffered(MAX_CONCURRENT_REQUESTS);
+    let mut code = ExitCode::SUCCESS;
+    while let Some((name, reply)) = replies.next().await.transpose()? {
+        let command = Client::ForceLeave { name: Some(name), dead: false, left: false, prune, force };
+        if let Err(failure) = print_reply(&command, reply, format) {
             code = report_failure(failure);
         }
     }

@@ -12,6 +12,7 @@ use bruit_api::problem::ProblemCode;
 use bruit_daemon::BAD_CONFIG;
 use indicatif::ProgressBar;
 use serde::Serialize;
+use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 use std::process::ExitCode;
@@ -20,6 +21,8 @@ use zeroize::Zeroizing;
 
 /// The maximum number of steps. A rotation takes seven, and each member that joins or competes may add a few.
 const MAX_STEPS: usize = 100;
+/// The number of members that are named for one obstacle. The JSON output has all of them.
+const MAX_NAMED: usize = 5;
 /// The phases that the progress bar counts.
 const PHASES: [Phase; 3] = [Phase::Install, Phase::Use, Phase::Retire];
 
@@ -169,13 +172,32 @@ fn print_outcome(outcome: &Outcome, options: &RotateOptions) {
             if count == 1 { "" } else { "s" }
         );
     }
-    for Obstacle { node, detail, .. } in &outcome.obstacles {
-        eprintln!("bruit: {}{} {}", if outcome.complete { "warning: " } else { "" }, sanitize(node), sanitize(detail));
+    for line in describe(&outcome.obstacles) {
+        eprintln!("bruit: {}{line}", if outcome.complete { "warning: " } else { "" });
     }
     if outcome.complete && !outcome.obstacles.is_empty() {
         let until = "until the new key is the first or only one in their key file";
         eprintln!("bruit: warning: because of --force, these members may be locked out {until}");
     }
+}
+
+/// Returns one line for all members that have the same obstacle.
+fn describe(obstacles: &[Obstacle]) -> Vec<String> {
+    let mut by_detail: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for obstacle in obstacles {
+        by_detail.entry(&obstacle.detail).or_default().push(&obstacle.node);
+    }
+    let mut lines = Vec::new();
+    for (detail, mut names) in by_detail {
+        names.sort_unstable();
+        let subject = match names.len() {
+            1 => names[0].to_owned(),
+            count if count <= MAX_NAMED => format!("each of {}", names.join(", ")),
+            count => format!("each of {} and {} more", names[..MAX_NAMED].join(", "), count - MAX_NAMED),
+        };
+        lines.push(format!("{} {}", sanitize(&subject), sanitize(detail)));
+    }
+    lines
 }
 
 /// Runs `bruit keys ls --cluster`.
@@ -187,4 +209,22 @@ pub(super) async fn list(agent: Option<&str>, format: Output) -> Result<ExitCode
         _ => output::json(&members),
     }
     Ok(ExitCode::SUCCESS)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use bruit_api::encryption::ObstacleReason as Reason;
+
+    #[test]
+    fn members_with_the_same_obstacle_share_a_line() {
+        let obstacle = |node: &str, reason, detail: &str| Obstacle { node: node.into(), reason, detail: detail.into() };
+        let mut obstacles: Vec<_> = (0..990).map(|i| obstacle(&format!("j{i:03}"), Reason::Left, "has left")).collect();
+        obstacles.extend(["c", "b"].map(|node| obstacle(node, Reason::Dead, "is dead")));
+        obstacles.push(obstacle("a", Reason::Permissive, "accepts plaintext"));
+        assert_eq!(
+            describe(&obstacles),
+            ["a accepts plaintext", "each of j000, j001, j002, j003, j004 and 985 more has left", "each of b, c is dead"]
+        );
+    }
 }

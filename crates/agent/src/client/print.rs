@@ -20,7 +20,7 @@ use bruit_api::encryption::{Keys, MemberKeys};
 use bruit_api::failure_detection::{Pong, Reachability, RoundTrips};
 use bruit_api::health::Health;
 use bruit_api::history::HistoryEntry;
-use bruit_api::membership::{Joined, Left, Member, Peer, Peers, Rtt};
+use bruit_api::membership::{ForcedLeave, Joined, Left, Member, Peer, Peers, Rtt};
 use bruit_api::process::{Info, LogFilter, Reloaded};
 use bruit_api::tags::Tags;
 use bruit_daemon::settings::listing;
@@ -49,6 +49,10 @@ pub(super) fn text(command: &Client, body: &Value) -> Result<(), Failure> {
         Client::Health => health(&decode(body)?),
         Client::Join { .. } => println!("joined: {} live members", decode::<Joined>(body)?.live),
         Client::Leave { .. } => left(&decode(body)?),
+        Client::ForceLeave { left: true, .. } => {
+            let count = decode::<Vec<ForcedLeave>>(body)?.len();
+            println!("pruned {count} member{} that had left", if count == 1 { "" } else { "s" });
+        }
         Client::ForceLeave { name, prune, .. } => {
             println!("{} has left{}", name.as_deref().unwrap_or_default(), if *prune { " and was pruned" } else { "" })
         }

@@ -188,6 +188,29 @@ fn an_agent_that_was_stopped_gracefully_blocks_the_rotation_until_it_is_pruned()
 }
 
 #[test]
+fn the_advised_command_removes_all_members_that_have_left() {
+    let cluster = Cluster::new();
+    let machine = &cluster.machine;
+    let _a = cluster.start("a");
+    for name in ["b", "c"] {
+        let job = cluster.start(name);
+        cluster.await_members(&["a", name], 2);
+        job.stop("-TERM");
+        machine.wait_for_status("a", name, "left");
+    }
+    let stopped = machine.bruit(&["keys", "rotate", "--agent", "a"]);
+    assert_exit(&stopped, 5);
+    let advice = String::from_utf8_lossy(&stopped.stderr);
+    assert!(advice.contains("each of b, c has left") && advice.contains("`bruit force-leave --left`"), "{advice}");
+
+    assert_exit(&machine.bruit(&["force-leave", "b", "--left", "--agent", "a"]), 2);
+    let prune = ["force-leave", "--left", "--agent", "a"];
+    assert_eq!(machine.json(&prune), json!([{ "name": "b", "pruned": true }, { "name": "c", "pruned": true }]));
+    assert_eq!(machine.bruit(&prune).stdout, b"pruned 0 members that had left\n");
+    assert_eq!(cluster.rotate(&["--agent", "a"])["members"], 1);
+}
+
+#[test]
 fn a_member_that_has_left_blocks_agents_that_do_not_list_it() {
     let cluster = Cluster::new();
     let (machine, a, b) = (&cluster.machine, cluster.start("a"), cluster.start("b"));

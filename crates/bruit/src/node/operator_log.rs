@@ -16,13 +16,6 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a caller waits for its entry: five seconds to fetch the history, and five for the disk.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Returns whether the last entry about another node is a leave or a force-leave.
-pub(super) fn has_left(full: &Full, name: &str) -> bool {
-    let last = full.history().log().iter().filter(|entry| &*entry.node == name).max_by_key(|entry| entry.id);
-    name != full.swim().me().record.name()
-        && last.is_some_and(|entry| matches!(entry.what, Operation::Leave | Operation::ForceLeave))
-}
-
 /// Appends an entry, after the pending joins, as soon as the node knows the history.
 async fn append(node: &Node, operation: Operation, subject: &str) -> Result<EntryId, CallError> {
     loop {
@@ -37,24 +30,32 @@ async fn append(node: &Node, operation: Operation, subject: &str) -> Result<Entr
 }
 
 impl Node {
-    /// Records an action, and waits until it is persisted or the timeout expires.
-    pub(crate) async fn record(&self, operation: Operation, node: String) -> Result<EntryId, CallError> {
-        timeout(RECORD_TIMEOUT, self.append_and_wait(operation, node)).await.unwrap_or(Err(CallError::NotRecorded))
+    /// Records an action on each of `subjects`, and waits until the entries are persisted or the timeout expires.
+    pub(crate) async fn record(&self, operation: Operation, subjects: &[String]) -> Result<(), CallError> {
+        timeout(RECORD_TIMEOUT, self.append_and_wait(operation, subjects)).await.unwrap_or(Err(CallError::NotRecorded))
     }
 
-    async fn append_and_wait(&self, operation: Operation, node: String) -> Result<EntryId, CallError> {
+    async fn append_and_wait(&self, operation: Operation, subjects: &[String]) -> Result<(), CallError> {
         let mut events = self.events();
-        let id = append(self, operation, &node).await?;
-        loop {
+        let mut pending = Vec::new();
+        for subject in subjects {
+            pending.push(append(self, operation, subject).await?);
+        }
+        while !pending.is_empty() {
             match events.next().await.ok_or(Stopped)? {
-                Event::Recorded(entry) if entry.id == id => return Ok(id),
-                Event::NotRecorded(lost) if lost == id => return Err(CallError::NotRecorded),
-                // The confirmation may be among the dropped events.
-                Event::Lagged(_) if self.handle().inspect(move |full| full.history().log().get(&id).is_some()).await? => {
-                    return Ok(id);
+                Event::Recorded(entry) => pending.retain(|id| *id != entry.id),
+                Event::NotRecorded(lost) if pending.contains(&lost) => return Err(CallError::NotRecorded),
+                // Confirmations may be among the dropped events.
+                Event::Lagged(_) => {
+                    let unrecorded = move |full: &Full| {
+                        pending.retain(|id| full.history().log().get(id).is_none());
+                        pending
+                    };
+                    pending = self.handle().inspect(unrecorded).await?;
                 }
                 _ => {}
             }
         }
+        Ok(())
     }
 }

@@ -24,6 +24,7 @@ mod nodes;
 mod ports;
 mod programs;
 mod query;
+mod removal;
 mod ring;
 mod service;
 mod simulation;

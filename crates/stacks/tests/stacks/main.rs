@@ -15,6 +15,7 @@ mod partial_membership;
 mod pauses;
 mod publication;
 mod queries;
+mod removal;
 mod service_world;
 mod shared_keys;
 mod state;

@@ -111,9 +111,12 @@ pub(super) fn obstacle(node: &str, reason: Reason, reply: Option<&Reply>) -> Obs
     const REMEDY: &str = "start it; if it runs but lacks the new key, put that first in its key file and reload it; if it will not \
                         return, remove it with `bruit force-leave --prune`";
     let detail = match reason {
-        Reason::Dead => format!("is dead or locked out: {REMEDY}"),
+        Reason::Dead => format!("is dead or locked out: {REMEDY} (add `--dead` for all dead members)"),
         Reason::Suspect => format!("is suspected to be dead or locked out: {REMEDY}"),
-        Reason::Left => "has left: start it, or if it will not return, remove it with `bruit force-leave --prune`".into(),
+        Reason::Left => {
+            "has left: start it, or if no member that has left will return, remove them all with `bruit force-leave --left`"
+                .into()
+        }
         Reason::Unsupported => "is too old, is a library node, or does not encrypt: upgrade it, or rotate by key files".into(),
         Reason::Permissive => "accepts plaintext: set `encrypt = \"require\"` on it".into(),
         Reason::NotStored => {

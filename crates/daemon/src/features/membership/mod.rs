@@ -5,14 +5,14 @@ mod routes;
 
 use super::Feature;
 use crate::agent::Agent;
-use crate::api::Rule::FullMembership;
+use crate::api::Rule::{FullMembership, WaitsForCluster};
 use crate::metrics::Exposition;
 use bruit_http::Problem;
 use bruit_observer::census;
 
 pub(super) const FEATURE: Feature = Feature {
     routes: routes::routes,
-    paths: &[("/v1/force-leave", &[FullMembership("force-leave")])],
+    paths: &[("/v1/force-leave", &[FullMembership("force-leave")]), ("/v1/force-leave/left", &[WaitsForCluster])],
     configure: |node, settings, _| node.membership(settings.membership).seeds(&settings.join),
     metrics: |page, agent| Box::pin(metrics(page, agent)),
     ..Feature::EMPTY

@@ -9,7 +9,7 @@ use axum::routing;
 use axum::{Extension, Json};
 use bruit::proto::Time;
 use bruit::stacks::lifecycle::Departure;
-use bruit::{CallError, Node, PeerId, Status, Stopped};
+use bruit::{CallError, Node, Status, Stopped};
 use bruit_api::membership::{
     ForceLeave, ForcedLeave, Join, Joined, Leave, Left, Member, MemberQuery, MemberStatus, MembersQuery, Rtt,
 };
@@ -31,6 +31,7 @@ pub(super) fn routes() -> Routes<Arc<Agent>> {
         ("POST", "/v1/join", routing::post(join)),
         ("POST", "/v1/leave", routing::post(leave)),
         ("POST", "/v1/force-leave", routing::post(force_leave)),
+        ("POST", "/v1/force-leave/left", routing::post(prune_left)),
     ]
 }
 
@@ -155,12 +156,11 @@ async fn force_leave(
             format!("{name} is alive and responds to pings: {remedy}"),
         ));
     }
-    let is_listed = agent.node.member(&name).await?.is_some();
     agent.node.on_behalf_of(caller.identity()).force_leave(&name, prune).await?;
-    if prune && !is_listed {
-        // The node removes the endpoint state only of a member that it lists.
-        let member = PeerId::named(&name);
-        agent.node.handle().command(move |full, cx| full.in_also(cx, |state, cx| state.prune(cx, member))).await?;
-    }
     Ok(Json(ForcedLeave { name, pruned: prune }))
+}
+
+async fn prune_left(State(agent): State<Arc<Agent>>, Extension(caller): Extension<Caller>) -> JsonResult<Vec<ForcedLeave>> {
+    let names = agent.node.on_behalf_of(caller.identity()).prune_left().await?;
+    Ok(Json(names.into_iter().map(|name| ForcedLeave { name, pruned: true }).collect()))
 }

@@ -1,0 +1,83 @@
+//! Removes members that have failed or left.
+
+use super::Node;
+use super::extension::Extensions;
+use crate::types::error::CallError;
+use bruit_proto::{Context, PeerId};
+use bruit_stacks::Full;
+use bruit_stacks::history::Operation;
+use std::sync::Arc;
+
+/// The number of members that are pruned together: half of the entries that the history writes at once.
+const PRUNE_BATCH: usize = 32;
+
+impl Node {
+    /// Marks a failed member as left, and with `prune` also removes it from the member list. A live member refutes this.
+    ///
+    /// On return, the action is recorded in the history and any ring slots held for the member are released.
+    ///
+    /// A node that has restarted or joined since a member left does not list that member. It can still prune it, if the member's
+    /// last entry in the history is a leave.
+    ///
+    /// # Errors
+    /// Returns [`CallError`] and changes nothing if the member is unknown, or this node is leaving or has stopped. After
+    /// [`CallError::NotRecorded`] the member is marked as left, but the history entry could not be written.
+    ///
+    /// # Cancel safety
+    /// The member may or may not have been marked, and the action recorded.
+    pub async fn force_leave(&self, name: &str, prune: bool) -> Result<(), CallError> {
+        if self.is_partial().await? {
+            return Err(CallError::Partial("a force-leave"));
+        }
+        let departed = name.to_owned();
+        let extensions = Arc::clone(&self.extensions);
+        self.handle.command(move |full, cx| remove(full, cx, &extensions, &departed, prune)).await??;
+        let operation = if prune { Operation::Prune } else { Operation::ForceLeave };
+        self.record(operation, &[name.to_owned()]).await
+    }
+
+    /// Prunes every member that has left, as [`force_leave`](Node::force_leave) does for one, and returns their sorted names.
+    /// This includes members that only the history names, and those that were stopped for a restart and have not returned yet.
+    ///
+    /// # Errors
+    /// Returns [`CallError::NoCluster`] if the node is not in contact with its cluster, since it cannot tell then which members
+    /// have returned. Otherwise it fails like [`force_leave`](Node::force_leave), and may have pruned some of the members.
+    ///
+    /// # Cancel safety
+    /// Some of the members may have been pruned. Another call prunes the rest.
+    pub async fn prune_left(&self) -> Result<Vec<String>, CallError> {
+        if self.is_partial().await? {
+            return Err(CallError::Partial("a force-leave"));
+        }
+        let list = |full: &Full| full.check_cluster().map(|()| full.left_members());
+        let left = self.handle.inspect(list).await?.map_err(CallError::NoCluster)?;
+        let mut pruned = Vec::new();
+        for batch in left.chunks(PRUNE_BATCH) {
+            let mut names = batch.to_vec();
+            let extensions = Arc::clone(&self.extensions);
+            let prune = move |full: &mut Full, cx: &mut Context<'_, Full>| {
+                // A member may have returned since the list was made.
+                names.retain(|name| full.has_left(name));
+                for name in &names {
+                    remove(full, cx, &extensions, name, true)?;
+                }
+                Ok::<_, CallError>(names)
+            };
+            let names = self.handle.command(prune).await??;
+            self.record(Operation::Prune, &names).await?;
+            pruned.extend(names);
+        }
+        Ok(pruned)
+    }
+}
+
+fn remove(
+    full: &mut Full,
+    cx: &mut Context<'_, Full>,
+    extensions: &Extensions,
+    name: &str,
+    prune: bool,
+) -> Result<(), CallError> {
+    full.force_leave(cx, name, prune)?;
+    extensions.iter().try_for_each(|extension| extension.on_force_leave(full, cx, PeerId::named(name)))
+}

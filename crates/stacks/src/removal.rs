@@ -1,0 +1,87 @@
+//! Removes departed members at an operator's request, on every node.
+//!
+//! Gossip alone would not reach every node: it sends each update of a long backlog only once, and nodes compare only their live
+//! members. The history does reach them, so each node also applies the removals that it learns from there.
+
+use crate::beside::Host;
+use crate::{Full, FullEvent};
+use bruit_history::{self as history, Entry, Operation};
+use bruit_proto::{Context, Duration, PeerId};
+use bruit_swim::{Member, Refused, Status};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Applies the force-leaves and prunes that other nodes have recorded.
+pub(crate) struct RecordedRemovals;
+
+impl Host<Full> for RecordedRemovals {
+    fn on_event(&mut self, full: &mut Full, cx: &mut Context<'_, Full>, event: &FullEvent) {
+        let FullEvent::Own(history::Event::Learned(entry)) = event else { return };
+        let Some(member) = full.swim().member(PeerId::named(&entry.node)) else { return };
+        let applies = match (entry.what, member.status) {
+            (Operation::Prune, Status::Left) => true,
+            (Operation::Prune | Operation::ForceLeave, Status::Dead) => has_died_before(member, entry, cx),
+            _ => false,
+        };
+        if applies && full.last_entry_about(&entry.node).is_some_and(|last| last.id == entry.id) {
+            // This is refused only while the node leaves. Endpoint state replicates its own removals.
+            _ = full.in_core(cx, |core, cx| core.force_leave(cx, &entry.node, entry.what == Operation::Prune));
+        }
+    }
+}
+
+/// Returns whether this process has listed `member` as dead since before the request. Otherwise the member may have restarted,
+/// which adds no entry, and failed again.
+fn has_died_before(member: &Member, request: &Entry, cx: &Context<'_, Full>) -> bool {
+    // A request that seems to lie in the future shows that the clocks differ by at least that much.
+    let age = Duration::from_millis(cx.wall.0.abs_diff(request.at.0));
+    cx.now.since(member.since) > age
+}
+
+fn is_leave(entry: &Entry) -> bool {
+    matches!(entry.what, Operation::Leave | Operation::ForceLeave)
+}
+
+impl Full {
+    /// Returns the sorted names of all members that [have left](Full::has_left).
+    pub fn left_members(&self) -> Vec<String> {
+        let mut last_entries = BTreeMap::new();
+        for entry in self.history().log().iter() {
+            last_entries.insert(&*entry.node, entry);
+        }
+        last_entries.retain(|name, entry| is_leave(entry) && self.swim().member(PeerId::named(name)).is_none());
+        let listed = self.swim().members().skip(1).filter(|member| member.status == Status::Left).map(Member::name);
+        let names: BTreeSet<&str> = listed.chain(last_entries.into_keys()).collect();
+        names.into_iter().map(str::to_owned).collect()
+    }
+
+    /// Returns whether another member has left and has not been pruned. A node that has joined or restarted since then does not
+    /// list the member, and goes by the history.
+    pub fn has_left(&self, name: &str) -> bool {
+        match self.swim().member(PeerId::named(name)) {
+            Some(member) => member.status == Status::Left && member.id() != self.swim().me().id(),
+            None => self.last_entry_about(name).is_some_and(is_leave),
+        }
+    }
+
+    /// Marks the member `name` as left; `prune` also removes it from the member list and from endpoint state. A member that
+    /// [has left](Full::has_left) can be pruned even if it is not listed.
+    ///
+    /// # Errors
+    /// Fails if no member has this name, or if this node is leaving.
+    pub fn force_leave(&mut self, cx: &mut Context<'_, Self>, name: &str, prune: bool) -> Result<(), Refused> {
+        match self.in_core(cx, |core, cx| core.force_leave(cx, name, prune)) {
+            Err(Refused::Unknown(_)) if prune && self.has_left(name) => {}
+            result => result?,
+        }
+        self.give_up_silent_seeds(cx);
+        #[cfg(feature = "state")]
+        if prune {
+            self.in_also(cx, |state, cx| state.prune(cx, PeerId::named(name)));
+        }
+        Ok(())
+    }
+
+    fn last_entry_about(&self, name: &str) -> Option<&Entry> {
+        self.history().log().iter().rfind(|entry| &*entry.node == name).map(|entry| &**entry)
+    }
+}

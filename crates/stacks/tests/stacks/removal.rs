@@ -1,0 +1,94 @@
+//! The removal of many members at once reaches every node.
+#![cfg(feature = "state")]
+
+use crate::cluster::world::lossy_udp;
+use crate::cluster::{MS, SECOND};
+use crate::service_world::{hosts, settled, start};
+use bruit_sim::{World, id, name};
+use bruit_stacks::history::Operation;
+use bruit_stacks::swim::Status;
+use bruit_stacks::{Full, state};
+
+const SERVERS: u32 = 5;
+
+fn cluster(n: u32) -> World<Full> {
+    settled(hosts(n, 1, |_| Some(Vec::new())))
+}
+
+/// Removes members at node 0, in batches as the library does.
+fn remove(world: &mut World<Full>, operation: Operation, names: &[String]) {
+    for batch in names.chunks(32) {
+        world.command(0, |full, cx| {
+            for name in batch {
+                full.force_leave(cx, name, operation == Operation::Prune).unwrap();
+                full.record(cx, operation, name, "operator").unwrap();
+            }
+        });
+        world.run_until(SECOND, |world| world.protocol(0).history().is_quiet());
+    }
+}
+
+fn status(world: &World<Full>, at: u32, of: u32) -> Option<Status> {
+    world.protocol(at).swim().member(id(of)).map(|member| member.status)
+}
+
+#[test]
+fn a_thousand_prunes_reach_every_member_despite_loss_and_a_partition() {
+    // Every tenth job has endpoint state.
+    let mut world = settled(hosts(SERVERS, 1, |i| (i < SERVERS || i % 10 == 0).then(Vec::new)));
+    for _ in 0..1_000 {
+        let job = world.add();
+        start(&mut world, job);
+        world.run(200 * MS);
+        world.command(job, |full, cx| full.leave(cx));
+        world.run(100 * MS);
+        world.kill(job);
+    }
+    world.run(10 * SECOND);
+    let left = world.protocol(0).left_members();
+    assert_eq!(left.len(), 1_000);
+
+    world.set_links(lossy_udp(10));
+    world.partition(&[4]);
+    remove(&mut world, Operation::Prune, &left);
+    world.run(20 * SECOND);
+    world.heal();
+    world.run(30 * SECOND);
+    for i in 0..SERVERS {
+        let full = world.protocol(i);
+        assert_eq!(full.swim().members().count(), SERVERS as usize, "node {i}");
+        assert_eq!(full.left_members(), [""; 0], "node {i}");
+        let endpoints = (SERVERS..world.len()).filter_map(|job| full.state().unwrap().endpoint(id(job)));
+        assert_eq!(endpoints.filter(|it| it.status != state::Status::Removed && !it.is_blank()).count(), 0, "node {i}");
+    }
+}
+
+#[test]
+fn force_leaves_of_many_dead_members_reach_every_member() {
+    let mut world = cluster(60);
+    let dead = 12..60;
+    for i in dead.clone() {
+        world.kill(i);
+    }
+    let all_are = |world: &World<Full>, wanted| (0..12).all(|at| dead.clone().all(|of| status(world, at, of) == Some(wanted)));
+    world.run_until(600 * SECOND, |world| all_are(world, Status::Dead)).expect("the failures are detected");
+    world.run(SECOND);
+    world.set_links(lossy_udp(10));
+    remove(&mut world, Operation::ForceLeave, &dead.clone().map(name).collect::<Vec<_>>());
+    world.run(10 * SECOND);
+    assert!(all_are(&world, Status::Left));
+}
+
+#[test]
+fn a_late_entry_does_not_remove_a_member_that_has_failed_since() {
+    let mut world = cluster(SERVERS);
+    world.partition(&[0]);
+    world.command(0, |full, cx| full.record(cx, Operation::Prune, &name(4), "operator")).unwrap();
+    world.run(SECOND);
+    world.kill(4);
+    world.run(30 * SECOND);
+    world.heal();
+    world.run(30 * SECOND);
+    assert_eq!(world.protocol(1).history().log().len(), 1);
+    assert_eq!(status(&world, 1, 4), Some(Status::Dead));
+}
