@@ -19,7 +19,7 @@ use std::sync::Arc;
 pub const FAULT_DURATION: Duration = Duration::from_secs(5);
 /// The interval between health checks, and between retries of a refused write.
 const TICK_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a node without seeds waits to be contacted, and how long any node waits for the state of members that publish none.
+/// How long a node without seeds waits to be contacted.
 const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(2);
 /// A command takes effect after this long even if the disk write has not completed.
 const STORE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -75,9 +75,9 @@ pub enum Discovery {
     Alone,
     /// The node has not found its cluster.
     Joining,
-    /// The node has live peers, but lacks the endpoint state of some.
+    /// The node has live peers, and awaits the endpoint state of some.
     Partial,
-    /// The node has live peers and their endpoint state.
+    /// The node has live peers, and awaits the endpoint state of none.
     Complete,
 }
 
@@ -166,7 +166,6 @@ pub struct Control {
     is_discovered: bool,
     is_tick_due: bool,
     started: Time,
-    first_contact: Option<Time>,
     alone_since: Option<Time>,
 }
 
@@ -190,7 +189,6 @@ impl Control {
             is_discovered: false,
             is_tick_due: false,
             started: Time::ZERO,
-            first_contact: None,
             alone_since: None,
         }
     }
@@ -238,8 +236,7 @@ impl Control {
     pub fn observe(&mut self, now: Time, discovery: Discovery) {
         self.is_discovered |= match discovery {
             Discovery::Complete => true,
-            Discovery::Partial => now.since(*self.first_contact.get_or_insert(now)) >= DISCOVERY_TIMEOUT,
-            Discovery::Joining => false,
+            Discovery::Partial | Discovery::Joining => false,
             // The application may be about to join a cluster, unless it has set a status itself.
             Discovery::Alone => (self.is_commanded && self.role.wanted.owns()) || now.since(self.started) >= DISCOVERY_TIMEOUT,
         };

@@ -1,6 +1,7 @@
 //! The extensible stack: the protocols of [`Core`], the optional built-in protocols, and a custom protocol.
 
 mod announcements;
+mod arrival;
 mod hosts;
 mod lifecycle;
 mod outlook;
@@ -12,6 +13,7 @@ pub(crate) use announcements::{AGGREGATE_KEY, KV_KEY, PROTOCOLS_KEY};
 pub(crate) use announcements::{REVISION_KEY, StateHooks};
 pub(crate) use hosts::Host;
 
+use crate::arrival::Arrivals;
 use crate::carrier::Carrier;
 use crate::core::{self, Core, CoreWiring, compose_with_core};
 use crate::extension::{Extension, Extensions};
@@ -60,6 +62,8 @@ pub struct Beside<Q: Protocol, R: Protocol = Never> {
     hosts: hosts::Hosts<Self>,
     state_hooks: Option<announcements::StateHooks<R>>,
     has_announced: bool,
+    /// Present if a feature depends on the endpoint state of all members.
+    arrivals: Option<Arrivals>,
     /// When the outlook of the store may next be refreshed in a large cluster.
     next_outlook: Time,
     /// When the store may next be told of members that answer only over TCP.
@@ -194,6 +198,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
             hosts: hosts::Hosts::default(),
             state_hooks: None,
             has_announced: false,
+            arrivals: None,
             next_outlook: Time::ZERO,
             next_datagram_test: Time::ZERO,
             shared: SharedKeySync::default(),
@@ -242,6 +247,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
     pub fn with_kv(mut self, kv: Kv, watcher: Watcher) -> Self {
         self.kv.peers = Participants::new((KV_KEY, "1".into()));
         self.kv.install(kv, watcher);
+        self.track_arrivals();
         self.invalidate_outlook();
         self
     }
@@ -410,6 +416,8 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
             Extension::MissingRequest => self.on_missing_request(cx, from),
             Extension::MissingList(list) => self.on_missing_list(cx, from, list),
             Extension::MissingConfirmed { missing, live } => self.on_missing_confirmed(cx, from, missing, live),
+            Extension::StateQuery { session } => self.on_state_query(cx, from, session),
+            Extension::NoState { session, runs_kv } => self.on_no_state(cx, from, session, runs_kv),
         }
     }
 
@@ -452,6 +460,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
                 kv.set_round_trip(self.core.swim().round_trip());
             }
             self.dispatch(cx);
+            self.advance_arrivals(cx);
             if self.refresh_outlook(cx) {
                 self.dispatch(cx);
             }
@@ -511,6 +520,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
     fn notify_peer_change(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, change: Change) {
         self.invalidate_outlook();
         self.update_revision(peer);
+        self.update_arrival(peer, cx.now);
         self.call_own(cx, |own, cx| own.on_peer(cx, peer, change));
         self.call_also(cx, |also, cx| also.on_peer(cx, peer, change));
         self.notify_announced_protocols(cx, peer, change);

@@ -15,6 +15,9 @@ impl Host<Full> for CatchUp {
         if answer.has_state_streams {
             full.in_also(cx, |state, cx| state.catch_up(cx, answer.peer));
         }
+        if !answer.has_state_streams {
+            full.query_state_over_tcp(cx, answer.peer);
+        }
         // Mere packet loss does not justify these sessions. They repair both sides, so only the blocked one starts them.
         if matches!(full.swim().unreachable(), Some(Unreachable::Datagrams { is_local: true, .. })) {
             full.in_events(cx, |events, cx| events.sync_with(cx, answer.peer));

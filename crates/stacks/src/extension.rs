@@ -17,6 +17,8 @@ use std::sync::Arc;
 const MISSING_DIGEST: u8 = 65;
 const MISSING_REQUEST: u8 = 66;
 const MISSING_LIST: u8 = 67;
+const STATE_QUERY: u8 = 68;
+const NO_STATE: u8 = 69;
 const MISSING_CONFIRMED: u8 = 70;
 
 /// A message that belongs to no protocol's own enum.
@@ -32,6 +34,10 @@ pub enum Extension {
     MissingList(Vec<MissingMember>),
     /// The sender has called the members with the digest `missing` in vain. Its live members have the digest `live`.
     MissingConfirmed { missing: u32, live: u32 },
+    /// The sender lacks the endpoint state of the process `session`, and asks whether it has any.
+    StateQuery { session: u64 },
+    /// The reply to `StateQuery` from a process without endpoint state, which may still run the key-value store.
+    NoState { session: u64, runs_kv: bool },
 }
 
 impl Wire for Extension {
@@ -52,6 +58,15 @@ impl Wire for Extension {
                 out.extend(missing.to_be_bytes());
                 out.extend(live.to_be_bytes());
             }
+            Extension::StateQuery { session } => {
+                out.push(STATE_QUERY);
+                out.extend(session.to_be_bytes());
+            }
+            Extension::NoState { session, runs_kv } => {
+                out.push(NO_STATE);
+                out.extend(session.to_be_bytes());
+                out.push(u8::from(*runs_kv));
+            }
         }
     }
 
@@ -61,6 +76,8 @@ impl Wire for Extension {
             MISSING_REQUEST => Ok(Extension::MissingRequest),
             MISSING_LIST => decode_missing(input).map(Extension::MissingList),
             MISSING_CONFIRMED => Ok(Extension::MissingConfirmed { missing: input.u32()?, live: input.u32()? }),
+            STATE_QUERY => Ok(Extension::StateQuery { session: input.u64()? }),
+            NO_STATE => Ok(Extension::NoState { session: input.u64()?, runs_kv: decode_flag(input)? }),
             _ => Err(Malformed::UNKNOWN),
         }
     }
@@ -108,6 +125,8 @@ impl Notation for Extension {
             Extension::MissingRequest => "lifecycle.missing-request",
             Extension::MissingList(_) => "lifecycle.missing-list",
             Extension::MissingConfirmed { .. } => "lifecycle.missing-confirmed",
+            Extension::StateQuery { .. } => "lifecycle.state-query",
+            Extension::NoState { .. } => "lifecycle.no-state",
         }
     }
 
@@ -118,6 +137,9 @@ impl Notation for Extension {
             Extension::MissingRequest => "request for missing members".into(),
             Extension::MissingList(list) => format!("{} missing members", list.len()),
             Extension::MissingConfirmed { missing, .. } => format!("missing {missing:08x} confirmed"),
+            Extension::StateQuery { .. } => "query for endpoint state".into(),
+            Extension::NoState { runs_kv: false, .. } => "no endpoint state".into(),
+            Extension::NoState { runs_kv: true, .. } => "no endpoint state, runs the key-value store".into(),
         }
     }
 }
@@ -162,6 +184,8 @@ mod tests {
             (Extension::MissingRequest, vec![66]),
             (Extension::MissingList(vec![member]), list),
             (Extension::MissingConfirmed { missing: 1, live: 2 }, vec![70, 0, 0, 0, 1, 0, 0, 0, 2]),
+            (Extension::StateQuery { session: 0x0102 }, vec![68, 0, 0, 0, 0, 0, 0, 1, 2]),
+            (Extension::NoState { session: 0x0102, runs_kv: true }, vec![69, 0, 0, 0, 0, 0, 0, 1, 2, 1]),
         ] {
             assert!(bruit_wire::tags!(extension).contains(&bytes[0]));
             assert_eq!(encoded(&message), bytes);

@@ -210,7 +210,7 @@ impl Full {
         let state_hooks = StateHooks {
             announce: |state: &mut State, cx, (key, name)| _ = state.advertise(cx, key, name),
             value: |state, peer, key| state.get(peer, key).map(|current| &*current.value),
-            has_state: |state, peer| state.endpoint(peer).is_some_and(|endpoint| !endpoint.is_blank()),
+            received: crate::arrival::endpoint::received,
             affected_peer: |event, keys| match event {
                 state::Event::Changed { node, key, .. } => {
                     (key.namespace.is_empty() && keys.contains(&&*key.name)).then_some(*node)

@@ -3,6 +3,7 @@
 //! This crate contains the wiring between protocols. [`Core`] is membership and user events, [`Beside`] extends it with further
 //! protocols, and [`Full`] is the stack that an agent runs.
 
+mod arrival;
 pub mod beside;
 pub mod carrier;
 mod catch_up;

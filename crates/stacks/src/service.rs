@@ -28,6 +28,8 @@ pub use selection::Selector;
 use crate::beside::{Host, KV_KEY, REVISION_KEY};
 use crate::{Full, FullEvent};
 use bruit_proto::{Context, Duration, Record};
+use bruit_state::State;
+use bruit_swim::Member;
 use encoding::Format;
 use publication::Publication;
 use registration::Registrar;
@@ -72,10 +74,21 @@ impl Host<Full> for ServiceHost {
             return;
         }
         let Some(state) = full.state() else { return };
-        if self.tracker.advance(Sources { swim: full.swim(), state, lifecycle: full.lifecycle(), now: cx.now }) {
+        if self.tracker.advance(Sources {
+            swim: full.swim(),
+            state,
+            lifecycle: full.lifecycle(),
+            arrivals: full.arrivals(),
+            now: cx.now,
+        }) {
             (self.listener)(self.tracker.catalog());
         }
     }
+}
+
+/// Returns whether the instances in the endpoint state of `member` show that it belongs to another process than its record does.
+pub(crate) fn is_from_other_process(state: &State, member: &Member) -> bool {
+    registration::all(state, member.id()).next().is_some_and(|instance| !instance.is_from(member.record.session()))
 }
 
 /// Checks that a node whose values of endpoint state may have `value_limit` bytes can start with these services.
@@ -100,6 +113,7 @@ impl Full {
     pub fn with_services(mut self, services: Vec<Service>, stale_for: Duration, listener: CatalogListener) -> Full {
         self.add_host(ServiceHost { tracker: Tracker::new(stale_for), initial: services, listener });
         self.add_host(Publication::default());
+        self.track_arrivals();
         self
     }
 

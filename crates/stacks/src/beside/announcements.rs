@@ -2,8 +2,10 @@
 
 use super::Beside;
 use super::shared::SharedKeyHooks;
+use crate::arrival::{Arrival, Received};
 use crate::participants::{Capability, Participants};
 use bruit_proto::{Change, Context, PeerId, Peers, Protocol};
+use bruit_swim::Member;
 use bruit_wire::REVISION;
 
 /// The keys under which a node announces its custom protocol, aggregation and the key-value store.
@@ -22,8 +24,8 @@ pub(crate) struct StateHooks<R: Protocol> {
     pub(crate) announce: fn(&mut R, &mut Context<'_, R>, &Capability),
     /// Returns the value that a peer has published under a key.
     pub(crate) value: for<'a> fn(&'a R, PeerId, &str) -> Option<&'a str>,
-    /// Returns whether any endpoint state of a peer has arrived.
-    pub(crate) has_state: fn(&R, PeerId) -> bool,
+    /// Returns how much of a member's endpoint state has arrived.
+    pub(crate) received: fn(&R, &Member) -> Received,
     /// Returns the peer whose value for one of the given keys may have changed with an event.
     pub(crate) affected_peer: fn(&R::Event, &[&'static str]) -> Option<PeerId>,
     /// The operations that synchronise shared keys with the key-value store.
@@ -71,6 +73,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
         let Some(peer) = self.state_hooks.as_ref().and_then(|hooks| (hooks.affected_peer)(event, &KEYS)) else { return };
         self.invalidate_outlook();
         self.update_revision(peer);
+        self.update_arrival(peer, cx.now);
         for protocol in &Self::ANNOUNCED {
             let change = if self.participates(protocol, peer) { Change::Up } else { Change::Left };
             self.notify_announced(cx, protocol, peer, change);
@@ -119,5 +122,6 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
     pub(super) fn has_capability(&self, peer: PeerId, (key, value): &Capability) -> bool {
         let state = self.also.get().zip(self.state_hooks.as_ref());
         state.is_none_or(|(state, hooks)| (hooks.value)(state, peer, key) == Some(value))
+            || (*key == KV_KEY && self.arrival(peer) == Arrival::PublishesNone { runs_kv: true })
     }
 }

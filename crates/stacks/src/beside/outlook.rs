@@ -2,12 +2,11 @@
 //! may hold data.
 
 use super::Beside;
+use crate::arrival::Arrival;
 use bruit_kv::Outlook;
 use bruit_proto::{Change, Context, Duration, PeerId, Peers, Protocol, Time};
 use bruit_swim::{Status, Unreachable};
 
-/// A member that has answered probes for this long without publishing endpoint state or contacting the store does not run it.
-const ANNOUNCEMENT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Computing the outlook scans all members. Above this many it is refreshed at intervals instead of in every turn.
 const SMALL_CLUSTER: u32 = 64;
 const REFRESH_INTERVAL: Duration = Duration::from_millis(100);
@@ -17,7 +16,7 @@ const DATAGRAM_TEST_INTERVAL: Duration = Duration::from_secs(1);
 impl<Q: Protocol, R: Protocol> Beside<Q, R> {
     /// Calls [`Kv::hand_over`](bruit_kv::Kv::hand_over), taking failed members into account. Does nothing without the store.
     pub fn hand_over_kv(&mut self, cx: &mut Context<'_, Self>, timeout: Duration) {
-        let outlook = self.outlook(cx.now);
+        let outlook = self.outlook();
         self.in_kv(cx, |kv, cx| {
             kv.set_outlook(outlook);
             kv.hand_over(cx, timeout);
@@ -30,14 +29,14 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
         self.core.view().is_some_and(|view| view.neighbours().any(|card| !self.core.swim().contains(card.id())))
     }
 
-    fn outlook(&self, now: Time) -> Outlook {
+    fn outlook(&self) -> Outlook {
         let (swim, mut outlook) = (self.core.swim(), Outlook::default());
         let is_among_partial = self.has_partial_neighbours();
         outlook.members = swim.len();
         let lifecycle = self.lifecycle.get().filter(|_| !is_among_partial);
         outlook.joining = lifecycle.is_some_and(|lifecycle| lifecycle.is_joining(swim));
         outlook.unreached_seeds = lifecycle.is_some_and(|lifecycle| !lifecycle.has_reached_seeds());
-        for (_, status) in self.possible_replicas(now) {
+        for (_, status) in self.possible_replicas() {
             match status {
                 Status::Dead => outlook.failed_members = true,
                 _ => outlook.unknown_members = true,
@@ -46,36 +45,36 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
         outlook
     }
 
-    fn has_endpoint_state(&self, peer: PeerId) -> bool {
-        self.also.get().zip(self.state_hooks.as_ref()).is_some_and(|(also, hooks)| (hooks.has_state)(also, peer))
+    /// Returns whether `peer` is known either to run the store or not to run it.
+    fn knows_capabilities(&self, peer: PeerId) -> bool {
+        matches!(self.arrival(peer), Arrival::Complete | Arrival::PublishesNone { .. })
     }
 
     /// Returns the members that may hold data although they are not among the store's peers.
-    fn possible_replicas(&self, now: Time) -> impl Iterator<Item = (PeerId, Status)> {
+    fn possible_replicas(&self) -> impl Iterator<Item = (PeerId, Status)> {
         let is_among_partial = self.has_partial_neighbours();
         // A member whose UDP is blocked may be unable to publish. In a large cluster, probing all members would take too long.
         let needs_round_trip = self.core.swim().len() <= SMALL_CLUSTER && self.kv.get().is_some_and(|kv| kv.id() == 0);
         let others = self.core.swim().members().skip(1).filter(|member| !self.kv.peers.contains(member.id()));
         others.filter_map(move |member| {
             let peer = member.id();
-            let is_known = self.has_endpoint_state(peer);
-            if is_known && !self.kv.peers.capability().is_some_and(|kv| self.has_capability(peer, kv)) {
+            if self.knows_capabilities(peer) && !self.kv.peers.capability().is_some_and(|kv| self.has_capability(peer, kv)) {
                 return None;
             }
-            let could_publish = now.since(member.since) >= ANNOUNCEMENT_TIMEOUT && (member.rtt().is_some() || !needs_round_trip);
+            let could_publish = member.rtt().is_some() || !needs_round_trip;
             match member.status {
                 Status::Left => None,
                 Status::Dead if is_among_partial && member.is_restored() => None,
-                Status::Alive if !is_known && could_publish => None,
+                Status::Alive if could_publish && self.arrival(peer) == Arrival::Overdue => None,
                 status => Some((peer, status)),
             }
         })
     }
 
     /// Returns the members that may hold data and have not told the store whether they do, and whether each has failed.
-    pub fn members_awaited_by_kv(&self, now: Time) -> Vec<(PeerId, bool)> {
+    pub fn members_awaited_by_kv(&self, _now: Time) -> Vec<(PeerId, bool)> {
         let Some(kv) = self.kv.get() else { return Vec::new() };
-        let unlisted = self.possible_replicas(now).map(|(peer, status)| (peer, status == Status::Dead));
+        let unlisted = self.possible_replicas().map(|(peer, status)| (peer, status == Status::Dead));
         kv.unanswered_peers().map(|peer| (peer, false)).chain(unlisted).collect()
     }
 
@@ -95,7 +94,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
             return false;
         }
         self.next_outlook = cx.now + REFRESH_INTERVAL;
-        let outlook = self.outlook(cx.now);
+        let outlook = self.outlook();
         if outlook != old {
             self.call_kv(cx, |kv, cx| {
                 kv.set_outlook(outlook);
@@ -108,7 +107,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
     /// Notifies the store that the node has joined a cluster, whose members may hold data.
     pub(super) fn on_joined(&mut self, cx: &mut Context<'_, Self>) {
         if self.kv.get().is_some() {
-            let outlook = self.outlook(cx.now);
+            let outlook = self.outlook();
             self.call_kv(cx, |kv, cx| {
                 kv.set_outlook(outlook);
                 kv.on_joined(cx);
@@ -127,7 +126,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
         }
         if let Some(Unreachable::Datagrams { peers, .. }) = self.core.swim().unreachable() {
             for peer in peers {
-                if self.kv.peers.contains(peer) || !self.has_endpoint_state(peer) {
+                if self.kv.peers.contains(peer) || !self.knows_capabilities(peer) {
                     self.call_kv(cx, |kv, cx| kv.test_datagrams(cx, peer));
                 }
             }

@@ -5,6 +5,7 @@
 
 use super::encoding;
 use crate::Full;
+use crate::arrival::Arrival;
 use crate::beside::Host;
 use crate::core::CoreWiring;
 use crate::lifecycle;
@@ -18,7 +19,7 @@ const SAMPLE_SIZE: u32 = 16;
 /// The minimum time without progress before a member is asked again. It grows with the wait, which limits the requests to a
 /// silent member to about ten.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
-/// The time without progress after which the remaining members are taken to be faulty, or to have no endpoint state.
+/// The time without progress after which the remaining members are taken to be faulty.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The progress of the confirmation.
@@ -152,7 +153,8 @@ impl Full {
                 *may_give_up = true;
                 *last_progress = cx.now;
             }
-            if copy >= Some(required) || !self.swim().contains(*peer) {
+            let needs_no_copy = copy.is_some() && matches!(self.arrival(*peer), Arrival::PublishesNone { .. });
+            if copy >= Some(required) || needs_no_copy || !self.swim().contains(*peer) {
                 return false;
             }
             if cx.now >= member.ask_at {

@@ -3,8 +3,10 @@
 //! The limits of endpoint state bound all tables here. [`MAX_INSTANCES`](super::MAX_INSTANCES) is not applied to received
 //! instances, because nodes would then disagree about which ones to leave out.
 
-use super::availability::{Availability, Phase, STATE_TIMEOUT, is_complete};
+use super::availability::{Availability, Phase};
 use super::{Catalog, Instance, Service, encoding, registration};
+use crate::arrival::endpoint::is_complete;
+use crate::arrival::{Arrivals, STATE_TIMEOUT};
 use crate::lifecycle::Lifecycle;
 use crate::{Event, FullEvent};
 use bruit_proto::{Duration, PeerId, Record, Time};
@@ -23,6 +25,7 @@ pub(super) struct Sources<'a> {
     pub(super) swim: &'a Swim,
     pub(super) state: &'a State,
     pub(super) lifecycle: &'a Lifecycle,
+    pub(super) arrivals: &'a Arrivals,
     pub(super) now: Time,
 }
 

@@ -22,9 +22,6 @@ pub fn drain_message(within: Duration) -> [u8; 8] {
     u64::try_from(within.as_millis()).unwrap_or(u64::MAX).to_be_bytes()
 }
 
-/// How long the endpoint state of a new member is awaited: ten rounds of its gossip.
-const STATE_TIMEOUT: Duration = Duration::from_secs(10);
-
 struct RingHost {
     config: Arc<Config>,
     reported: Role,
@@ -87,6 +84,7 @@ impl Full {
         let control = Control::new(configured, &restored.part::<at::RingControl<Full>>());
         self.ring_control.install(control, Box::new(move |role| listener(&role)));
         self.add_host(RingHost { config, reported: Role::default() });
+        self.track_arrivals();
         self
     }
 
@@ -103,12 +101,10 @@ impl Full {
         self.ring_control.get().filter(|_| self.host::<RingHost>().is_some())
     }
 
-    /// Returns whether the node has discovered the cluster, and has the endpoint state of each member that has come up in the
-    /// last ten seconds. Until then its ring may lack members. Other members without state are taken to publish none.
-    pub fn is_ring_synced(&self, now: Time) -> bool {
-        let is_new = |peer| self.swim().member(peer).is_some_and(|member| now.since(member.since) < STATE_TIMEOUT);
-        self.ring_control().is_some_and(Control::is_discovered)
-            && self.live_others().all(|peer| self.has_state_of(peer) || !is_new(peer))
+    /// Returns whether the node has discovered the cluster, and awaits the endpoint state of no member. Until then its ring may
+    /// lack members.
+    pub fn is_ring_synced(&self, _now: Time) -> bool {
+        self.ring_control().is_some_and(Control::is_discovered) && !self.arrivals().awaits_any()
     }
 
     /// Requests a ring status for this node, and returns the status that it will publish. See [`Control::command`].
@@ -161,11 +157,7 @@ impl Full {
         if is_alone {
             return Discovery::Alone;
         }
-        if self.live_others().all(|peer| self.has_state_of(peer)) { Discovery::Complete } else { Discovery::Partial }
-    }
-
-    fn has_state_of(&self, peer: PeerId) -> bool {
-        self.state().and_then(|state| state.endpoint(peer)).is_some_and(|endpoint| !endpoint.is_blank())
+        if self.arrivals().awaits_initial() { Discovery::Partial } else { Discovery::Complete }
     }
 
     fn check_ring_health(&mut self, cx: &Context<'_, Self>) {

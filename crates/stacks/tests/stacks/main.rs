@@ -1,5 +1,6 @@
 //! Integration tests of `bruit-stacks`.
 
+mod arrival;
 mod beside;
 mod blocked_udp;
 mod carrier;

@@ -55,12 +55,12 @@ fn readiness_without_confirmation_is_detected() {
 }
 
 #[test]
-fn silent_and_stateless_members_delay_by_seconds() {
+fn silent_members_delay_by_seconds_and_stateless_ones_do_not() {
     let mut world = settled(hosts(5, 1, |i| (i != 3).then(|| services(1))));
     world.cut(4, 1);
     restart(&mut world, 1);
     world.run(2 * SECOND);
-    assert_eq!(world.entry(1, |node, now| node.protocol().members_awaiting_services(now.mono)), [name(3), name(4)]);
+    assert_eq!(world.entry(1, |node, now| node.protocol().members_awaiting_services(now.mono)), [name(4)]);
     assert!(until_published(&mut world, 1) < 3 * SECOND);
 }
 

@@ -119,14 +119,14 @@ fn many_joiners_without_state_do_not_take_a_list_away() {
 }
 
 #[test]
-fn member_without_endpoint_state_only_delays_a_joining_node() {
+fn member_without_endpoint_state_does_not_delay_a_joining_node() {
     let mut cluster = separate_nodes(4, &["node-002", "node-003"]);
     for stateless in [2, 3] {
         join(&mut cluster, stateless, 0);
         observe(&mut cluster, secs(2), 10, |cluster| assert_eq!(answer(cluster, 0), current([0])));
     }
     join(&mut cluster, 1, 0);
-    assert!(settle(&mut cluster, 0..2, &current(0..2)) < secs(15));
+    assert!(settle(&mut cluster, 0..2, &current(0..2)) < secs(2));
 }
 
 #[test]

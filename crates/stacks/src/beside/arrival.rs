@@ -1,0 +1,140 @@
+//! Connects [`Arrivals`] to membership and endpoint state, and sends and answers its queries.
+
+use super::announcements::StateHooks;
+use super::{Beside, Message};
+use crate::arrival::{Arrival, Arrivals, Evidence, Sources};
+use crate::extension::Extension;
+use crate::lifecycle::Lifecycle;
+use bruit_proto::{Change, Class, Context, Duration, Origin, PeerId, Peers, Protocol, Time, mix};
+use bruit_swim::Swim;
+
+/// The first queries of all members are spread over this time for each of them, so a joiner receives 500 a second.
+const STAGGER_PER_MEMBER: Duration = Duration::from_millis(2);
+/// The stagger stops growing at four seconds, which leaves time for a dozen rounds of queries.
+const MAX_STAGGERED_MEMBERS: u32 = 2_000;
+/// The idle timeout of a query over TCP, which allows for one retransmitted SYN.
+const STREAM_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The parts of a stack that [`Arrivals`] reads.
+struct Parts<'a, R: Protocol> {
+    swim: &'a Swim,
+    lifecycle: &'a Lifecycle,
+    state: &'a R,
+    hooks: &'a StateHooks<R>,
+}
+
+impl<R: Protocol> Sources for Parts<'_, R> {
+    fn evidence(&self, peer: PeerId) -> Option<Evidence> {
+        let member = self.swim.member(peer)?;
+        let received = (self.hooks.received)(self.state, member);
+        Some(Evidence { session: member.record.session(), is_live: member.is_live(), received })
+    }
+
+    fn is_searching(&self) -> bool {
+        self.lifecycle.is_searching()
+    }
+
+    fn has_joined(&self) -> bool {
+        self.lifecycle.status().wait.is_none() && !self.is_searching() && !self.swim.is_empty()
+    }
+
+    fn is_connected(&self) -> bool {
+        self.swim.health() == 0 && !self.swim.is_isolated() && self.swim.unreachable().is_none()
+    }
+
+    fn stagger(&self) -> Duration {
+        // A joiner is the only node that asks the established members.
+        if self.is_searching() {
+            return Duration::ZERO;
+        }
+        STAGGER_PER_MEMBER * (mix(self.swim.me().record.session()) as u32 % self.swim.len().clamp(1, MAX_STAGGERED_MEMBERS))
+    }
+}
+
+impl<Q: Protocol, R: Protocol> Beside<Q, R> {
+    /// Makes the node track the arrival of endpoint state. Call this before it starts.
+    pub(crate) fn track_arrivals(&mut self) {
+        self.arrivals = Some(Arrivals::new());
+    }
+
+    #[cfg(feature = "state")]
+    pub(crate) fn arrivals(&self) -> &Arrivals {
+        self.arrivals.as_ref().expect("a feature that reads the tracker has enabled it")
+    }
+
+    /// Returns what is known about the endpoint state of `peer`. None ever arrives at a node that has no endpoint state itself.
+    pub(crate) fn arrival(&self, peer: PeerId) -> Arrival {
+        self.arrivals.as_ref().zip(self.parts()).map_or(Arrival::Awaited, |(arrivals, parts)| arrivals.of(&parts, peer))
+    }
+
+    fn parts(&self) -> Option<Parts<'_, R>> {
+        let hooks = self.state_hooks.as_ref()?;
+        Some(Parts { swim: self.core.swim(), lifecycle: self.lifecycle.get()?, state: self.also.get()?, hooks })
+    }
+
+    /// Runs `f` on the tracker, if the node has both a tracker and endpoint state.
+    fn with_arrivals<T>(&mut self, f: impl FnOnce(&mut Arrivals, &Parts<'_, R>) -> T) -> Option<T> {
+        let mut arrivals = self.arrivals.take()?;
+        let result = self.parts().map(|parts| f(&mut arrivals, &parts));
+        self.arrivals = Some(arrivals);
+        result
+    }
+
+    /// Reports a change of a member or of its endpoint state to the tracker.
+    pub(super) fn update_arrival(&mut self, peer: PeerId, now: Time) {
+        if peer != self.core.swim().me().id() {
+            self.with_arrivals(|arrivals, parts| arrivals.on_change(parts, peer, now));
+        }
+    }
+
+    /// Updates the tracker, before the features read it at the end of a turn.
+    pub(super) fn advance_arrivals(&mut self, cx: &mut Context<'_, Self>) {
+        if self.core.swim().is_leaving() {
+            return;
+        }
+        for peer in self.with_arrivals(|arrivals, parts| arrivals.advance(parts, cx.now)).unwrap_or_default() {
+            if let Some(query) = self.state_query(peer) {
+                cx.send(peer, Message::Extension(query));
+            }
+        }
+        if let Some(deadline) = self.arrivals.as_ref().and_then(Arrivals::deadline) {
+            self.in_lifecycle(cx, |lifecycle, cx, _| lifecycle.arm(cx, Some(deadline)));
+        }
+    }
+
+    /// Asks a member that datagrams do not reach whether it has endpoint state, if that is awaited.
+    pub(crate) fn query_state_over_tcp(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
+        if self.with_arrivals(|arrivals, parts| arrivals.of(parts, peer)) == Some(Arrival::Awaited)
+            && let Some(query) = self.state_query(peer)
+        {
+            self.call_extensions(cx, |_, cx| {
+                let stream = cx.open(peer, Class::Ask, STREAM_TIMEOUT);
+                cx.label(stream, "query for endpoint state");
+                // If this fails, the next probe leads to another attempt.
+                _ = cx.write(stream, query);
+            });
+        }
+    }
+
+    fn state_query(&self, peer: PeerId) -> Option<Extension> {
+        self.core.swim().member(peer).map(|member| Extension::StateQuery { session: member.record.session() })
+    }
+
+    /// Answers a query, unless this node has endpoint state, which is its own answer.
+    pub(super) fn on_state_query(&mut self, cx: &mut Context<'_, Self>, from: Origin, session: u64) {
+        if self.also.get().is_none() && session == self.core.swim().me().record.session() {
+            cx.reply(from.path, Message::Extension(Extension::NoState { session, runs_kv: self.kv.get().is_some() }));
+        }
+    }
+
+    pub(super) fn on_no_state(&mut self, cx: &mut Context<'_, Self>, from: Origin, session: u64, runs_kv: bool) {
+        if let Some(stream) = from.path.stream() {
+            self.call_extensions(cx, |_, cx| cx.close(stream));
+        }
+        let Some(peer) = from.peer else { return };
+        self.with_arrivals(|arrivals, parts| arrivals.on_no_state(parts, peer, session, runs_kv));
+        if runs_kv {
+            self.notify_announced_protocols(cx, peer, Change::Up);
+        }
+    }
+}
