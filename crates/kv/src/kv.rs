@@ -9,6 +9,7 @@ mod downtime;
 mod expiry;
 mod fallback;
 mod handover;
+mod identity;
 mod merge;
 mod read;
 mod replicate;
@@ -367,6 +368,7 @@ impl Kv {
         if cx.now.since(self.schedule.last_tick) >= TICK {
             self.tick(cx);
         }
+        self.advance_admission();
         let sync = self.advance_sync(cx);
         let handover = self.advance_handover(cx);
         let audit = self.audit_expiry(cx);
@@ -474,7 +476,11 @@ impl Protocol for Kv {
         }
         self.discovery.announce();
         self.in_repair(cx, |repair, cx| repair.on_start(cx));
-        self.poll(cx);
+        self.expire(cx);
+        if self.is_vacant() {
+            self.set_database_aside(cx);
+        }
+        self.flush(cx);
     }
 
     fn on_message(&mut self, cx: &mut Context<'_, Self>, from: From, message: Message) {

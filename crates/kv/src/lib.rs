@@ -14,11 +14,12 @@
 //! 6. **A leaving node hands its data over** first (`handover`).
 //! 7. **Independently created databases** stay separate until the operator merges them (`origin`), unless one is
 //!    young and yields to the other (`merge`). Data flows only between nodes that have compared theirs in a handshake
-//!    (`contacts`).
+//!    (`contacts`). A node that brings another database to a cluster is not ready (`admission`, driven by `identity`).
 //! 8. **A peer whose UDP is blocked** receives the same messages on a stream (`tunnels`, driven by `fallback`).
 //!
 //! The store is not linearizable: one of two concurrent writes is lost, and there are no locks, elections or unique names.
 
+mod admission;
 mod changes;
 mod clock;
 mod compare;

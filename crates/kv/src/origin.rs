@@ -87,7 +87,7 @@ impl Origin {
         self.age = self.age.saturating_sub(millis).max(self.age.min(AUTO_MERGE_AGE_MS));
     }
 
-    fn is_young(&self) -> bool {
+    pub(crate) fn is_young(&self) -> bool {
         !self.filled || self.age < AUTO_MERGE_AGE_MS
     }
 

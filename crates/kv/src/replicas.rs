@@ -31,7 +31,7 @@ pub(crate) enum Role {
     /// The peer has another database, or an incomplete copy of one, and the two nodes have not agreed on one yet.
     Unsettled,
     /// The peer has an independently created database, which only the operator can merge with this one.
-    Conflicting,
+    Conflicting { database: u64, readable: bool },
     /// The peer has the same database.
     Replica { readable: bool, has_data: bool },
 }
@@ -117,9 +117,13 @@ impl Replicas {
         self.all_replied() && !self.outlook.unknown_members && !self.outlook.joining
     }
 
-    /// Returns `true` if some peer is not known to have an independently created database.
-    pub(crate) fn has_compatible_peer(&self) -> bool {
-        self.peer_count > self.having(|role| role == Role::Conflicting).count()
+    /// Returns `true` if another live member runs the store.
+    pub(crate) fn has_peers(&self) -> bool {
+        self.peer_count > 0
+    }
+
+    pub(crate) fn roles(&self) -> impl Iterator<Item = Role> {
+        self.roles.values().copied()
     }
 
     pub(crate) fn role(&self, peer: PeerId) -> Option<Role> {

@@ -6,12 +6,13 @@
 //! | `h` + key hash | a zero byte and an [`Item`] that a merge holds back |
 //! | `l` + key hash + version | whether it was a delete, and an [`Item`] that a merge has discarded |
 //! | `m` | present while `v` rows may belong to the database before a merge, and have yet to be held back |
-//! | `o` | the [`Origin`]; its age is the creation time in node time, and `whole` means that the log holds a complete copy |
+//! | `o` | the [`Origin`]; its age is the creation time in node time, and `whole` means that the log holds a complete copy. The [`Admission`] follows, which earlier releases ignore and omit |
 //! | `c` | a timestamp above all that the clock has issued |
 //! | `t` | node time at the last batch, in milliseconds |
 //! | `s` | node time and wall time at the last batch, and whether local writes may be unreplicated |
 //! | `d` | present while the log is known to have lost records; written by the storage layer |
 
+use crate::admission::Admission;
 use crate::clock::RESERVATION;
 use crate::item::Item;
 use crate::key_hash::KeyHash;
@@ -56,6 +57,7 @@ pub(crate) struct Saver {
     complete_at: Option<u64>,
     /// Whether the origin row marks the log as complete.
     marked_complete: bool,
+    admission: Option<Admission>,
     damage: Damage,
     /// The held entries have left their `v` rows once the log has reached this position. `None` without the merge row.
     held_at: Option<u64>,
@@ -110,7 +112,12 @@ impl Saver {
                 Some(&CLOCK) => table.clock.restore(Hlc(input.u64().unwrap_or_default())),
                 Some(&TIME) => time = input.u64().ok(),
                 Some(&STATUS) => status = input.u64().and_then(|now| Ok((now, input.u64()?, input.u8()?))).ok(),
-                Some(&ORIGIN) => origin = Origin::decode(&mut input).ok().filter(|origin: &Origin| origin.id != 0),
+                Some(&ORIGIN) => {
+                    origin = Origin::decode(&mut input).ok().filter(|origin: &Origin| origin.id != 0);
+                    if origin.is_some() {
+                        saver.admission = Admission::decode(&mut input).ok();
+                    }
+                }
                 Some(&DAMAGE_KEY) => saver.damage = Damage::RepairedAt(0),
                 _ => {}
             }
@@ -149,6 +156,14 @@ impl Saver {
 
     pub(crate) fn set_unreplicated_writes(&mut self, unreplicated: bool) {
         self.metadata_changed |= std::mem::replace(&mut self.has_unreplicated_writes, unreplicated) != unreplicated;
+    }
+
+    pub(crate) fn admission(&self) -> Option<Admission> {
+        self.admission
+    }
+
+    pub(crate) fn set_admission(&mut self, admission: Admission) {
+        self.metadata_changed |= self.admission.replace(admission) != Some(admission);
     }
 
     pub(crate) fn save_metadata(&mut self) {
@@ -229,7 +244,11 @@ impl Saver {
         }
         if std::mem::take(&mut self.metadata_changed) || self.marked_complete != is_complete {
             self.marked_complete = is_complete;
-            batch.push((vec![ORIGIN], Some(encoded(Vec::new(), &Origin { whole: is_complete, ..origin() }))));
+            let mut row = encoded(Vec::new(), &Origin { whole: is_complete, ..origin() });
+            if let Some(admission) = self.admission {
+                admission.encode(&mut row);
+            }
+            batch.push((vec![ORIGIN], Some(row)));
         }
         if batch.is_empty() {
             return None;

@@ -39,7 +39,7 @@ pub enum Degradation {
     OverCapacity,
 }
 
-/// The condition that a replica is waiting for before it can become synced.
+/// The condition that a replica is waiting for before it can become synced and ready.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Awaiting {
@@ -57,6 +57,8 @@ pub enum Awaiting {
     Room,
     /// A successful comparison with its peers.
     Comparison,
+    /// The operator. The node has joined with a database of its own, and the cluster has another.
+    Merge,
 }
 
 /// A replica's report on its own state.
@@ -65,10 +67,10 @@ pub enum Awaiting {
 pub struct SyncStatus {
     /// How complete the copy is.
     pub state: SyncState,
-    /// Whether the node should receive traffic: it is readable and, after a restart, has caught up with the replicas that it can
-    /// reach.
+    /// Whether the node should receive traffic: it is readable, has its cluster's database and, after a restart, has caught up
+    /// with the replicas that it can reach.
     pub ready: bool,
-    /// The condition that the replica is waiting for; `None` when it is synced.
+    /// The condition that the replica is waiting for; `None` when it is synced and ready.
     pub awaiting: Option<Awaiting>,
     /// Progress of the running transfer, in thousandths.
     pub progress: Option<u16>,
@@ -92,7 +94,7 @@ pub enum Stage {
 /// A fact that can change the sync state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Input {
-    /// The node created an empty database on its own and has now joined a cluster.
+    /// The node has a database without values that it has never shared, and has restarted or joined a cluster.
     JoinedCluster,
     /// The node holds no data and has met a database that does.
     DataFound,

@@ -244,7 +244,10 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
     /// The replica's peers are the members that announce the store in endpoint state, or all members if the stack has no endpoint
     /// state.
     #[must_use]
-    pub fn with_kv(mut self, kv: Kv, watcher: Watcher) -> Self {
+    pub fn with_kv(mut self, mut kv: Kv, watcher: Watcher) -> Self {
+        if !self.core.swim().has_stored_members() {
+            kv.set_no_stored_members();
+        }
         self.kv.peers = Participants::new((KV_KEY, "1".into()));
         self.kv.install(kv, watcher);
         self.track_arrivals();

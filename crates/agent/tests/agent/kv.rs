@@ -191,6 +191,9 @@ fn independently_created_databases_are_merged_on_request() {
     let health = machine.bruit(&["health", "--agent", "a"]);
     assert_exit(&health, 1);
     assert!(text(&health.stdout).contains("b: independently created database"), "{}", text(&health.stdout));
+    let status = machine.until(&["kv", "status", "--agent", "b"], |status| status["apart"] == json!(["a"]));
+    assert!(status["reason"].as_str().is_some_and(|reason| reason.contains("the cluster has another (on a)")), "{status}");
+    assert_eq!(["a", "b"].map(|name| http(&machine, name, &request("GET", "/readyz", "", "")).0), [200, 503]);
     assert_exit(&machine.bruit(&["kv", "get", "of/b", "--agent", "a"]), 6);
     assert_eq!(text(&machine.bruit(&["kv", "merge", "--yes", "--agent", "a"]).stdout), "merged with the database of b\n");
     wait_for_value(&machine, "a", "of/b", b"1");

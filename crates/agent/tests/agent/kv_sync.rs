@@ -127,6 +127,20 @@ fn a_store_that_is_nearly_full_fails_health_but_stays_ready() {
 }
 
 #[test]
+fn the_last_replica_names_a_dead_member_and_leaves_once_it_is_removed() {
+    let machine = Machine::new();
+    let (_a, at) = machine.start("a", &[]);
+    let (b, _) = machine.start("b", &["--join", &at]);
+    until_ready(&machine, "b");
+    drop(b);
+    assert_exit(&machine.bruit(&["kv", "put", "k", "1", "--agent", "a"]), 0);
+    assert_exit(&machine.bruit(&["wait", "--member", "b", "--status", "dead", "--agent", "a"]), 0);
+    assert_stderr(&machine.bruit(&["leave", "--agent", "a"]), 5, &["start b", "bruit force-leave"]);
+    assert_exit(&machine.bruit(&["force-leave", "b", "--agent", "a"]), 0);
+    assert_exit(&machine.bruit(&["leave", "--agent", "a"]), 0);
+}
+
+#[test]
 fn a_leave_that_cannot_hand_its_writes_over_fails() {
     let machine = Machine::new();
     let (a, at) = machine.start("a", &["--leave-within", "1s"]);

@@ -274,6 +274,10 @@ impl Kv {
 
     pub(super) fn on_ack_request(&mut self, now: Time, peer: PeerId, id: u32, versions: Vec<KeyVersion>) {
         if self.may_acknowledge(peer, versions.is_empty()) {
+            if !self.state().is_readable() {
+                // The writer counts on this copy, although it is incomplete.
+                self.saver.set_unreplicated_writes(true);
+            }
             self.acks.on_request(now, peer, id, versions);
         }
     }

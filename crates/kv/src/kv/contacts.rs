@@ -6,7 +6,7 @@
 //! * Its two neighbours on the ring of ids. If the members have different databases, so does some pair of neighbours.
 //! * A few random peers, as donors and witnesses.
 //! * Any peer that it is about to exchange data with ([`deferred`](crate::deferred)).
-//! * All peers, if it has found a conflicting database or if its contacts do not suffice for a decision.
+//! * All peers, if it has brought a database along, has found a conflicting one, or its contacts do not suffice for a decision.
 //!
 //! No decision rests on a peer that has not replied. In particular, a database is created only by a node that all peers have
 //! replied to. The [`COORDINATORS`] ask them, and the other new nodes adopt their result.
@@ -201,7 +201,7 @@ impl Kv {
         for peer in self.contacts.deferred.take_due(cx.now, |peer| self.dissemination.unconfirmed.timeout(peer)) {
             self.send_handshake(cx, peer);
         }
-        let may_need_more = self.needs_outlook() && self.contacts.peers.len() < cx.peers.len() as usize;
+        let may_need_more = self.is_deciding() && self.contacts.peers.len() < cx.peers.len() as usize;
         if may_need_more {
             self.contacts.schedule_review(cx.now);
         }
@@ -215,7 +215,10 @@ impl Kv {
             SyncState::CatchingUp => waited >= ESCALATION_DELAY && self.replicas.readable().nth(WITNESSES - 1).is_none(),
             _ => false,
         };
-        is_undecided || self.is_handover_stalled(ESCALATION_DELAY) || self.conflicting_peers().next().is_some()
+        is_undecided
+            || self.awaits_admission()
+            || self.is_handover_stalled(ESCALATION_DELAY)
+            || self.conflicting_peers().next().is_some()
     }
 
     fn review_contacts(&mut self, cx: Cx<'_, '_>) {

@@ -2,6 +2,7 @@
 
 use super::downtime::Downtime;
 use super::{Cx, Event, Kv, TICK};
+use crate::admission::{Admission, Standing};
 use crate::message::Message;
 use crate::origin::{self, Origin, Verdict};
 use crate::replicas::Role;
@@ -29,6 +30,8 @@ pub(super) const ANNOUNCEMENT_GRACE: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub(super) struct Discovery {
     origin: Origin,
+    /// The id of a [vacant](super::identity) database, while the node searches as if it had none.
+    set_aside: Option<u64>,
     /// When the database was created, in node time.
     created_at: u64,
     retries: Retries,
@@ -40,7 +43,7 @@ pub(super) struct Discovery {
     offer: Option<(Origin, Time)>,
     /// Whether this process created the database and no peer has adopted it yet.
     provisional: bool,
-    /// Whether the node has discarded a provisional database on joining a cluster.
+    /// Whether the node has set a provisional database aside on joining a cluster.
     has_joined: bool,
     /// Whether the operator has requested a merge with the next independently created database.
     merge_requested: bool,
@@ -87,6 +90,7 @@ impl Discovery {
         Discovery {
             created_at: origin.age,
             origin,
+            set_aside: None,
             retries: Retries::default(),
             announcement: None,
             clear_since: None,
@@ -105,7 +109,19 @@ impl Discovery {
 
     /// Returns the origin in its on-disk form.
     pub(super) fn stored_origin(&self) -> Origin {
-        Origin { age: self.created_at, ..self.origin.clone() }
+        Origin { id: self.set_aside.unwrap_or(self.origin.id), age: self.created_at, ..self.origin.clone() }
+    }
+
+    pub(super) fn merged(&self) -> &[u64] {
+        &self.origin.merged
+    }
+
+    pub(super) fn set_aside(&mut self) {
+        self.set_aside = Some(std::mem::take(&mut self.origin.id));
+    }
+
+    pub(super) fn is_set_aside(&self) -> bool {
+        self.set_aside.is_some()
     }
 
     /// Makes the database older by this many milliseconds. Returns `false` if it would then predate node time, which can happen
@@ -148,16 +164,21 @@ impl Kv {
 
     /// Reports that the node has joined a cluster. A database that it created while alone is no longer considered up to date.
     pub fn on_joined(&mut self, cx: &mut Context<'_, Self>) {
-        if !std::mem::take(&mut self.discovery.provisional) {
+        let admission = self.admission();
+        let was_alone = admission.standing == Standing::Alone;
+        let was_provisional = std::mem::take(&mut self.discovery.provisional);
+        if !was_alone && !was_provisional {
             return;
         }
-        if self.has_data() {
+        if was_alone {
+            self.saver.set_admission(Admission { standing: Standing::Joining, ..admission });
+        }
+        if self.is_vacant() && self.state().is_readable() {
+            self.discovery.has_joined = true;
+            self.set_database_aside(cx);
+        } else if was_provisional {
             self.apply(cx, Input::FellBehind);
             self.catch_up.gate_readiness();
-        } else {
-            (self.discovery.origin.id, self.discovery.has_joined) = (0, true);
-            self.replicas.clear();
-            self.apply(cx, Input::JoinedCluster);
         }
         self.flush(cx);
     }
@@ -166,11 +187,6 @@ impl Kv {
     /// announcing so, and the caller should add it to the peers.
     pub fn take_unlisted(&mut self) -> Option<PeerId> {
         self.discovery.unlisted.take()
-    }
-
-    /// Returns `true` if the store holds a tombstone or any key that is not a shared key.
-    pub(super) fn has_data(&self) -> bool {
-        self.table().len() > self.table().shared().0 || self.table().tombstones() > 0
     }
 
     /// Returns the age of the database in milliseconds.
@@ -192,8 +208,11 @@ impl Kv {
 
     /// Returns the origin for a handshake. A node that waits for a failed member's data reports that data exists, because a newcomer
     /// does not learn of that member and would create a database.
-    pub(super) fn advertised_origin(&self, now: Time) -> Origin {
+    ///
+    /// A withheld database is offered as complete only to its own replicas, so that no other gives way to it.
+    pub(super) fn advertised_origin(&self, now: Time, peer: PeerId) -> Origin {
         let mut origin = self.own_origin(now);
+        origin.whole &= !self.admission().is_withheld() || self.replicas.is_active(peer);
         origin.filled |= origin.id == 0 && self.replicas.outlook().failed_members && self.discovery.offer.is_none();
         origin.discount_age(self.downtime.unreported());
         origin
@@ -203,7 +222,7 @@ impl Kv {
     pub(super) fn send_handshake(&mut self, cx: Cx<'_, '_>, peer: PeerId) {
         self.contacts.add(peer);
         self.tunnels.expect_answer(peer, cx.now);
-        self.tunnels.send(cx, peer, Message::Meet(self.advertised_origin(cx.now), true));
+        self.tunnels.send(cx, peer, Message::Meet(self.advertised_origin(cx.now, peer), true));
     }
 
     /// Handles a peer's handshake, and returns the answer if there is one.
@@ -215,17 +234,18 @@ impl Kv {
         }
         self.contacts.add(peer);
         self.classify(cx, peer, theirs);
+        self.advance_admission();
         if !theirs.whole && theirs.id == self.discovery.origin.id && mutant("whole by one that is not") {
             self.apply(cx, Input::TransferVerified);
         }
         is_request.then(|| {
-            let mut origin = self.advertised_origin(cx.now);
+            let mut origin = self.advertised_origin(cx.now, peer);
             if theirs.id != origin.id {
                 // The peer may adopt the database, and would later mistake unreported downtime for time that it has missed.
                 origin.age = self.own_origin(cx.now).age;
             }
             let is_newer = (cx.now.since(self.sync.readable_since()).as_millis() as u64) < theirs.age;
-            if theirs.id == 0 && origin.whole && origin.filled && is_newer {
+            if theirs.id == 0 && ((origin.whole && origin.filled && is_newer) || self.awaits_admission()) {
                 origin.id = 0;
             }
             Message::Meet(origin, false)
@@ -248,7 +268,7 @@ impl Kv {
                 Role::Empty { database: theirs.id }
             }
             (0, _) => Role::Unsettled,
-            _ => match mine.compare(theirs) {
+            _ => match self.verdict(&mine, theirs) {
                 Verdict::Same => {
                     self.detect_newcomer(peer, &mine, theirs);
                     self.learn_merged(theirs);
@@ -260,7 +280,7 @@ impl Kv {
                     self.discovery.merge_requested = false;
                     return self.adopt_database(cx, peer, mine, theirs);
                 }
-                Verdict::Conflict => Role::Conflicting,
+                Verdict::Conflict => Role::Conflicting { database: theirs.id, readable: theirs.whole },
                 Verdict::Adopt => Role::Unsettled,
                 verdict @ (Verdict::Wait | Verdict::Absorb) => {
                     if verdict == Verdict::Absorb {
@@ -290,7 +310,8 @@ impl Kv {
 
     fn set_role(&mut self, cx: Cx<'_, '_>, peer: PeerId, role: Role) {
         let was_readable = self.replicas.is_readable(peer);
-        if self.replicas.set(peer, role) == Some(role) {
+        let old = self.replicas.set(peer, role);
+        if old == Some(role) {
             return;
         }
         match role {
@@ -303,7 +324,8 @@ impl Kv {
                     self.expiry.on_replica(cx.rng, peer, replicas);
                 }
             }
-            Role::Conflicting => {
+            Role::Conflicting { .. } if matches!(old, Some(Role::Conflicting { .. })) => {}
+            Role::Conflicting { .. } => {
                 self.contacts.schedule_review(cx.now);
                 cx.notify(Event::Apart(peer));
             }
@@ -317,12 +339,16 @@ impl Kv {
         // Another database cannot supply the data that an incomplete copy lacks, unless it has absorbed this one.
         let is_supplied = mine.whole || !mine.filled || theirs.merged.contains(&mine.id);
         // A node that yields stops serving until it has copied the data, so it waits for a peer that can donate.
-        let has_donor = !self.must_yield(mine, theirs) || (theirs.whole && theirs.filled);
+        // So does a member of a cluster whose database is empty.
+        let is_empty_member = mine.whole && !mine.filled && self.admission().is_replicated;
+        let must_copy = self.must_yield(mine, theirs) || (is_empty_member && theirs.filled);
+        let has_donor = !must_copy || (theirs.whole && theirs.filled);
         !too_soon && is_supplied && has_donor
     }
 
     fn must_yield(&self, mine: &Origin, theirs: &Origin) -> bool {
-        self.has_data() && mine.yields_to(theirs)
+        let fills_empty_database = self.admission().is_withheld() && !theirs.filled && !theirs.merged.contains(&mine.id);
+        self.has_data() && mine.yields_to(theirs) && !fills_empty_database
     }
 
     /// Switches to a peer's database, keeping the local data unless it yields to the peer's.
@@ -342,6 +368,13 @@ impl Kv {
     }
 
     fn set_origin(&mut self, now: Time, origin: Origin) {
+        if self.is_vacant() && self.discovery.set_aside != Some(origin.id) {
+            self.table_mut().drop_tombstones();
+        }
+        if self.discovery.set_aside.take().is_some() {
+            self.saver.set_complete_at(None);
+        }
+        self.saver.set_admission(Admission::shared(self.me));
         self.discovery.created_at = self.millis(now).saturating_sub(origin.age);
         self.discovery.origin = origin;
         self.downtime = Downtime::default();
@@ -351,11 +384,24 @@ impl Kv {
         (self.discovery.adopted_at, self.discovery.offer, self.discovery.provisional) = (Some(now), None, false);
     }
 
+    /// Returns the database that was set aside, unless it is a copy: clusters from one image must not have the same id.
+    fn resumable_database(&self) -> Option<u64> {
+        if self.admission().is_withheld() { None } else { self.discovery.set_aside }
+    }
+
     fn create_if_missing(&mut self, cx: Cx<'_, '_>) {
-        if self.discovery.origin.id == 0 {
-            self.set_origin(cx.now, Origin { id: origin::new_id(cx.rng), age: 0, ..self.discovery.origin.clone() });
-            (self.discovery.adopted_at, self.discovery.provisional) = (None, cx.peers.is_empty());
+        if self.discovery.origin.id != 0 {
+            return;
         }
+        let origin = match self.resumable_database() {
+            Some(id) => Origin { id, age: self.database_age(cx.now), ..self.discovery.origin.clone() },
+            None => Origin { id: origin::new_id(cx.rng), age: 0, ..self.discovery.origin.clone() },
+        };
+        self.set_origin(cx.now, origin);
+        self.discovery.adopted_at = None;
+        self.discovery.provisional = cx.peers.is_empty();
+        let standing = if cx.peers.is_empty() { Standing::Alone } else { Standing::Admitted };
+        self.saver.set_admission(Admission { owner: self.me, standing, is_replicated: false });
     }
 
     /// Returns the condition, if any, that keeps a new node from concluding that it is among the first of its cluster.
@@ -392,7 +438,11 @@ impl Kv {
                 self.discovery.clear_since = None;
                 return None;
             }
-            let wait = if self.discovery.has_joined { self.config.alone.max(ANNOUNCEMENT_GRACE) } else { self.config.alone };
+            let wait = match self.resumable_database() {
+                _ if self.discovery.has_joined => self.config.alone.max(ANNOUNCEMENT_GRACE),
+                Some(_) if cx.peers.is_empty() => Duration::ZERO,
+                _ => self.config.alone,
+            };
             let wait = if is_first { wait } else { wait.saturating_mul(2) };
             let since = *self.discovery.clear_since.get_or_insert(cx.now);
             if cx.now.since(since) < wait {
@@ -426,7 +476,11 @@ impl Kv {
             if !self.is_optional(cx, peer) {
                 self.send_handshake(cx, peer);
             } else if self.contacts.contains(peer) {
-                self.tunnels.send(cx, peer, Message::Meet(self.advertised_origin(cx.now), announcement == Announcement::Change));
+                self.tunnels.send(
+                    cx,
+                    peer,
+                    Message::Meet(self.advertised_origin(cx.now, peer), announcement == Announcement::Change),
+                );
             }
         }
     }

@@ -12,7 +12,7 @@ impl Kv {
     /// is [unlisted](Kv::take_unlisted).
     pub fn test_datagrams(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
         if self.tunnels.suspect(peer, cx.now) {
-            cx.send(peer, Message::Meet(self.advertised_origin(cx.now), true));
+            cx.send(peer, Message::Meet(self.advertised_origin(cx.now, peer), true));
         }
     }
 
@@ -44,7 +44,7 @@ impl Kv {
 
     /// Sends a handshake on a tunnel, and one by datagram, whose answer ends the tunnel.
     fn send_both_ways(&mut self, cx: Cx<'_, '_>, stream: StreamId, peer: PeerId) {
-        let request = Message::Meet(self.advertised_origin(cx.now), true);
+        let request = Message::Meet(self.advertised_origin(cx.now, peer), true);
         _ = cx.write(stream, request.clone());
         cx.send(peer, request);
     }

@@ -10,6 +10,9 @@
 //!
 //! Nodes that leave together must not rely on each other in a cycle. A leaving node therefore answers only the barriers of lower
 //! ids, and then starts its own handover again.
+//!
+//! Only the last member that runs the store leaves without proof. That a peer once had the same data is no substitute: the peer
+//! may have left since, or have failed for good.
 
 use super::acks::versions_per_request;
 use super::{Cx, Kv};
@@ -17,7 +20,7 @@ use crate::compare::{self, PROBE_INTERVAL, Ranges};
 use crate::item::KeyVersion;
 use crate::message::Message;
 use bruit_kit::{Ledger, Order, Set, Span};
-use bruit_proto::{Context, Duration, PeerId, Time};
+use bruit_proto::{Context, Duration, PeerId, Time, mutant};
 use std::collections::VecDeque;
 
 /// Probe rounds before versions are listed. Checksums are much cheaper, and usually match in the first round.
@@ -115,17 +118,19 @@ impl Kv {
 
     /// Returns `true` if the node can leave although no replica has confirmed its data.
     fn has_nothing_to_hand_over(&self) -> bool {
-        if !self.saver.has_unreplicated_writes() && !self.state().is_readable() {
-            return true;
-        }
+        let outlook = self.replicas.outlook();
+        let has_recipient = self.replicas.readable().next().is_some();
+        // An incomplete copy has come from replicas that still have it, unless one has failed.
+        let is_spare = !self.state().is_readable() && !self.saver.has_unreplicated_writes();
         if !self.has_data() {
             // Shared keys alone are handed over if a replica can take them right away.
-            return self.table().is_empty() || self.replicas.readable().next().is_none();
+            return is_spare || self.table().is_empty() || !has_recipient;
         }
-        let outlook = self.replicas.outlook();
-        let has_other_database = self.conflicting_peers().next().is_some();
-        let has_absent_replicas = outlook.failed_members || outlook.unknown_members || outlook.joining || has_other_database;
-        !(self.replicas.has_compatible_peer() || (has_absent_replicas && self.saver.has_unreplicated_writes()))
+        if has_recipient {
+            return is_spare && !outlook.failed_members;
+        }
+        let is_last = !self.replicas.has_peers() && self.replicas.knows_all_members() && !outlook.failed_members;
+        is_last || (mutant("last copy leaves while a replica lacks its data") && !self.saver.has_unreplicated_writes())
     }
 
     /// Completes, fails or continues a running handover. Returns the next deadline.

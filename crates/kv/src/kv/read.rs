@@ -54,10 +54,11 @@ impl Kv {
         }
     }
 
-    /// Returns `true` if the node should receive traffic: it is readable and, after a restart, has caught up with the replicas
-    /// that it can reach.
+    /// Returns `true` if the node should receive traffic: it is readable, has its cluster's database and, after a restart, has
+    /// caught up with the replicas that it can reach.
     pub fn is_ready(&self) -> bool {
         match self.state() {
+            _ if self.admission_obstacle().is_some() => false,
             SyncState::CatchingUp => !self.catch_up.gates_readiness() || self.has_no_catch_up_source(),
             state => state.is_readable(),
         }
@@ -78,7 +79,7 @@ impl Kv {
         SyncStatus {
             state: self.state(),
             ready: self.is_ready(),
-            awaiting,
+            awaiting: self.admission_obstacle().or(awaiting),
             progress: self.repair.is_fetching().then(|| self.transfer.permille()),
             lag: self.comparisons.lag(),
             last_comparison: self.comparisons.succeeded_at().map(|at| now.since(at)),
@@ -92,7 +93,12 @@ impl Kv {
 
     /// Returns `true` if a pending decision depends on the [outlook](Kv::set_outlook). Otherwise it need not be kept current.
     pub fn needs_outlook(&self) -> bool {
-        self.state() != SyncState::Synced || self.handover() == Some(HandoverState::Running)
+        self.is_deciding() || self.is_admission_open()
+    }
+
+    /// Returns `true` if a pending decision depends on the replies of peers.
+    pub(super) fn is_deciding(&self) -> bool {
+        self.state() != SyncState::Synced || self.awaits_admission() || self.handover() == Some(HandoverState::Running)
     }
 
     /// Returns the id of the database, or zero while the node has none.
@@ -115,7 +121,7 @@ impl Kv {
 
     /// Returns the peers that have an independently created database.
     pub fn conflicting_peers(&self) -> impl Iterator<Item = PeerId> {
-        self.replicas.having(|role| role == Role::Conflicting)
+        self.replicas.having(|role| matches!(role, Role::Conflicting { .. }))
     }
 
     /// Returns the peers that have been sent a handshake and have not answered it, by datagram or on a stream.

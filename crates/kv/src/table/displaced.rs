@@ -111,6 +111,17 @@ impl Table {
         self.journal.invalidate();
     }
 
+    /// Removes all tombstones. They leave the disk in one batch.
+    pub(crate) fn drop_tombstones(&mut self) {
+        let mut hashes: Vec<KeyHash> = self.versions(Order::Place, Span::ALL).map(|version| version.key).collect();
+        hashes.retain(|hash| self.entry(*hash).is_some_and(|entry| entry.row().is_none()));
+        for hash in &hashes {
+            self.set(*hash, None);
+            self.unsaved.add(*hash);
+        }
+        self.unsaved.tie(hashes.iter().copied());
+    }
+
     /// Puts back the held entries whose keys the table does not have, and records the others as lost.
     pub(crate) fn release_held(&mut self) {
         for (hash, held) in std::mem::take(&mut self.displaced.held) {

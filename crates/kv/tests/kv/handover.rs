@@ -119,3 +119,17 @@ fn a_member_with_another_database_takes_nothing_over() {
     assert_eq!(cluster.h.site(1).conflicting_peers().count(), 1);
     assert_eq!(hand_over(&mut cluster, 1), Some(HandoverState::Failed));
 }
+
+#[test]
+fn an_incomplete_copy_stays_if_it_may_be_the_last() {
+    let mut cluster = Cluster::new(2, 57, 0);
+    cluster.put(1, "a", "1");
+    cluster.h.run(millis(10_000));
+    cluster.h.kill(1);
+    let mut rows = cluster.h.disk(2).clone();
+    rows.insert(vec![bruit_kv::DAMAGE_KEY], Vec::new());
+    cluster.restart_with(2, Restored::new(rows));
+    assert_eq!(hand_over(&mut cluster, 2), Some(HandoverState::Failed));
+    cluster.restart(1);
+    assert_eq!(hand_over(&mut cluster, 2), Some(HandoverState::Complete));
+}

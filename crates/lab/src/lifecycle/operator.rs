@@ -59,10 +59,12 @@ impl Run {
             Some(Complaint::Lifecycle(wait))
         } else if self.clients[node as usize].answers.is_ready {
             self.hosts.has_conflicting_database(node).then_some(Complaint::Conflict)
-        } else if kv.state().is_readable() {
-            Some(Complaint::Other)
         } else {
-            Some(kv.sync_status(self.hosts.monotonic(node)).awaiting.map_or(Complaint::Other, Complaint::Store))
+            Some(match kv.sync_status(self.hosts.monotonic(node)).awaiting {
+                Some(Awaiting::Merge) => Complaint::Conflict,
+                Some(awaiting) if awaiting == Awaiting::FailedMembers || !kv.state().is_readable() => Complaint::Store(awaiting),
+                _ => Complaint::Other,
+            })
         }
     }
 

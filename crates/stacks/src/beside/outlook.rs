@@ -55,7 +55,8 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
         let is_among_partial = self.has_partial_neighbours();
         // A member whose UDP is blocked may be unable to publish. In a large cluster, probing all members would take too long.
         let needs_round_trip = self.core.swim().len() <= SMALL_CLUSTER && self.kv.get().is_some_and(|kv| kv.id() == 0);
-        let others = self.core.swim().members().skip(1).filter(|member| !self.kv.peers.contains(member.id()));
+        let live = self.core.swim().members().skip(1).filter(|member| member.is_live());
+        let others = live.chain(self.core.swim().missing_members()).filter(|member| !self.kv.peers.contains(member.id()));
         others.filter_map(move |member| {
             let peer = member.id();
             if self.knows_capabilities(peer) && !self.kv.peers.capability().is_some_and(|kv| self.has_capability(peer, kv)) {
@@ -63,7 +64,6 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
             }
             let could_publish = member.rtt().is_some() || !needs_round_trip;
             match member.status {
-                Status::Left => None,
                 Status::Dead if is_among_partial && member.is_restored() => None,
                 Status::Alive if could_publish && self.arrival(peer) == Arrival::Overdue => None,
                 status => Some((peer, status)),

@@ -10,6 +10,7 @@ mod custom_protocol;
 mod event_load;
 mod full;
 mod join_traffic;
+mod kv_identity;
 mod kv_traffic;
 mod partial_aggregation;
 mod partial_membership;

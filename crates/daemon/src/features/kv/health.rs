@@ -26,7 +26,7 @@ const MAX_NAMES: usize = 5;
 struct KvHealth {
     /// The node is handing its data over, or has done so.
     is_leaving: bool,
-    /// The replica has no complete copy, or has not caught up after its start.
+    /// The replica has no complete copy of the cluster's database, or has not caught up after its start.
     sync: Option<String>,
     /// The store is nearly full.
     space: Option<String>,
@@ -56,13 +56,13 @@ impl KvHealth {
     fn read(full: &Full, now: Time) -> KvHealth {
         let Some(kv) = full.kv() else { return KvHealth::default() };
         let name = |peer: PeerId| name(full, peer);
-        let (status, apart) = (kv.sync_status(now), kv.conflicting_peers().map(name).collect::<Vec<_>>().join(", "));
+        let status = kv.sync_status(now);
         KvHealth {
             is_leaving: kv.is_leaving(),
             sync: (!status.ready).then(|| sync_problem(full, now).unwrap_or_else(|| "the key-value store is catching up".into())),
             space: space_problem(kv.table().bytes(), kv.table().tombstone_bytes(), kv.max()),
-            apart: (!apart.is_empty())
-                .then(|| format!("{apart}: independently created database; `bruit kv merge --yes` merges it with this one")),
+            apart: conflicting_names(full)
+                .map(|apart| format!("{apart}: independently created database; `bruit kv merge --yes` merges it with this one")),
             unsaved_losses: kv.lost().len(),
             clock: kv.table().fast_clock().map(|(peer, ahead)| {
                 let ahead = humantime::format_duration(Duration::from_secs(ahead / 1000));
@@ -74,13 +74,23 @@ impl KvHealth {
 }
 
 fn name(full: &Full, peer: PeerId) -> String {
-    full.swim().member(peer).map_or_else(|| format!("{peer:?}"), |member| member.record.name().to_owned())
+    let member = full.swim().member(peer).or_else(|| full.swim().missing_members().find(|member| member.id() == peer));
+    member.map_or_else(|| format!("{peer:?}"), |member| member.record.name().to_owned())
 }
 
 /// Lists the failed or the live members whose answer the store lacks. Returns `None` if there are none.
 fn awaited_names(full: &Full, now: Time, has_failed: bool) -> Option<String> {
     let awaited = full.members_awaited_by_kv(now).into_iter().filter(|(_, failed)| *failed == has_failed);
-    let mut names: Vec<String> = awaited.map(|(peer, _)| name(full, peer)).collect();
+    names(full, awaited.map(|(peer, _)| peer))
+}
+
+/// Lists the members that have an independently created database. Returns `None` if there are none.
+fn conflicting_names(full: &Full) -> Option<String> {
+    names(full, full.kv()?.conflicting_peers())
+}
+
+fn names(full: &Full, peers: impl Iterator<Item = PeerId>) -> Option<String> {
+    let mut names: Vec<String> = peers.map(|peer| name(full, peer)).collect();
     names.sort_unstable();
     (!names.is_empty()).then(|| name_some(&names, MAX_NAMES))
 }
@@ -96,7 +106,22 @@ fn awaited_members(full: &Full, now: Time) -> Option<String> {
     failed.into_iter().chain(silent).reduce(|all, next| all + "; " + &next)
 }
 
-/// Describes why the replica is not synced, and the remedy.
+/// Describes the members that lack this node's data and cannot take it, with one sentence and remedy for each cause.
+pub(crate) async fn handover_obstacles(node: &Node) -> Vec<String> {
+    let now = node.now();
+    node.handle().inspect(move |full| describe_obstacles(full, now)).await.unwrap_or_default()
+}
+
+fn describe_obstacles(full: &Full, now: Time) -> Vec<String> {
+    let failed = awaited_names(full, now, true).map(|names| {
+        format!("A failed member may lack the data: start {names} or a new agent, or use `bruit force-leave` to end the cluster")
+    });
+    let conflicting = conflicting_names(full)
+        .map(|names| format!("Another database is on {names}: `bruit kv merge --yes` merges it with this one"));
+    failed.into_iter().chain(conflicting).collect()
+}
+
+/// Describes why the replica is not synced or not ready, and the remedy.
 pub(super) fn sync_problem(full: &Full, now: Time) -> Option<String> {
     const NEW_CLUSTER: &str = "if this is a new cluster, run `bruit kv merge --yes`";
     const MEMBERS: &str = "waiting for the members to report whether they hold data";
@@ -107,6 +132,16 @@ pub(super) fn sync_problem(full: &Full, now: Time) -> Option<String> {
         _ => "",
     };
     let waiting = match status.awaiting? {
+        Awaiting::Merge => {
+            return Some(format!(
+                "this agent has joined with a key-value database of its own, and the cluster has another (on {}); to discard \
+                 this agent's keys, stop it and empty its data directory; to add them to the cluster's, run `bruit kv merge --yes`",
+                conflicting_names(full)?
+            ));
+        }
+        Awaiting::FailedMembers | Awaiting::Members if status.state.is_readable() => {
+            return Some(format!("this agent's key-value database may not be that of its cluster: {MEMBERS}{}", awaited()));
+        }
         Awaiting::Seeds => {
             format!(
                 "a seed that may hold the cluster's data cannot be resolved or reached; the log names it{}; {NEW_CLUSTER}",
@@ -148,7 +183,8 @@ fn space_problem(bytes: u64, tombstone_bytes: u64, limit: u64) -> Option<String>
 pub(super) async fn log_sync_state(node: Node) {
     let (mut logged, mut rounds) = (None, 0);
     while let Ok(status) = node.kv().sync_status().await {
-        let reason = Some((status.state, status.awaiting)).filter(|_| !status.state.is_readable());
+        let is_unavailable = !status.state.is_readable() || status.awaiting == Some(Awaiting::Merge);
+        let reason = is_unavailable.then_some((status.state, status.awaiting));
         rounds = if reason.is_some() && !node.lifecycle().is_listening() { rounds + 1 } else { 0 };
         if reason != logged && (reason.is_none() || rounds > QUIET_START_CHECKS || matches!(status.state, SyncState::Degraded(_)))
         {

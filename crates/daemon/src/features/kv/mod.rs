@@ -7,6 +7,7 @@ mod metrics;
 mod routes;
 mod settings;
 
+pub(super) use health::handover_obstacles;
 pub(super) use routes::{Listing, large};
 
 use super::{Feature, add_state};

@@ -112,7 +112,9 @@ async fn leave(
                  leave_within, or use --force"
             }
         };
-        return Err(Problem::new(StatusCode::GATEWAY_TIMEOUT, ProblemCode::NotSafe, format!("{error}. {remedy}")));
+        let mut sentences = vec![format!("{error}. {remedy}")];
+        sentences.extend(crate::features::kv::handover_obstacles(&agent.node).await);
+        return Err(Problem::new(StatusCode::GATEWAY_TIMEOUT, ProblemCode::NotSafe, sentences.join(". ")));
     }
     let mut phase = agent.phase.subscribe();
     let _ = phase.wait_for(|phase| *phase == Phase::Gone).await;
