@@ -1,6 +1,6 @@
 //! `bruit event`: addressing, waiting for delivery, dissemination protocols and delivery status.
 
-use crate::http::{connect, get};
+use crate::http::{connect, get, get_from};
 use crate::machine::{Machine, assert_exit, assert_stderr, start_three, start_three_on, text};
 use crate::wait::poll;
 use serde_json::json;
@@ -52,7 +52,14 @@ fn event_uses_configured_dissemination_protocol() {
         assert!(!carried(0), "{protocol}: {page}");
         if protocol == "mail" {
             // One copy for each peer, and more if an acknowledgement is late.
-            assert!(events[0]["via"] == "a" && events[0]["hop"] == 1 && !carried(1), "{events}");
+            assert!(!carried(1), "{page}");
+            // No receiver forwards mail, but on a busy machine the repair from `b` can reach `c` first.
+            for receiver in ["b", "c"] {
+                let (_, page) = get_from(&machine, receiver, "/metrics");
+                assert!(page.contains("\nbruit_event_copies_sent_total{how=\"carried\"} 0\n"), "{receiver}: {page}");
+            }
+            let route = json!([events[0]["via"], events[0]["hop"]]);
+            assert!(route == json!(["a", 1]) || route == json!(["b", 2]), "{events}");
         }
     }
 }
