@@ -194,6 +194,16 @@ pub struct ForceLeave {
     pub force: bool,
 }
 
+/// A request to give up the missing members that are not listed.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct ForceLeaveUnlisted {
+    /// Prune them instead of listing them as left.
+    #[serde(default)]
+    pub prune: bool,
+}
+
 /// The result of a force-leave.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -245,6 +255,13 @@ pub(crate) fn operations() -> Vec<Operation> {
             )
             .body::<ForceLeave>()
             .json::<ForcedLeave>("The member has been marked as left."),
+        Operation::new("post", "/v1/force-leave/unlisted")
+            .scope("admin")
+            .summary(
+                "Mark the members as left that died too long ago to be listed. A restarted agent also stops waiting for silent seeds.",
+            )
+            .body::<ForceLeaveUnlisted>()
+            .json::<Vec<ForcedLeave>>("The members that have been marked as left."),
         Operation::new("post", "/v1/force-leave/left")
             .scope("admin")
             .summary(

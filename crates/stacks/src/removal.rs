@@ -16,10 +16,14 @@ pub(crate) struct RecordedRemovals;
 impl Host<Full> for RecordedRemovals {
     fn on_event(&mut self, full: &mut Full, cx: &mut Context<'_, Full>, event: &FullEvent) {
         let FullEvent::Own(history::Event::Learned(entry)) = event else { return };
-        let Some(member) = full.swim().member(PeerId::named(&entry.node)) else { return };
+        if !matches!(entry.what, Operation::Prune | Operation::ForceLeave) {
+            return;
+        }
+        let peer = PeerId::named(&entry.node);
+        let Some(member) = full.swim().member(peer).or_else(|| full.swim().missing_member(peer)) else { return };
         let applies = match (entry.what, member.status) {
             (Operation::Prune, Status::Left) => true,
-            (Operation::Prune | Operation::ForceLeave, Status::Dead) => has_died_before(member, entry, cx),
+            (_, Status::Dead) => has_died_before(member, entry, cx),
             _ => false,
         };
         if applies && full.last_entry_about(&entry.node).is_some_and(|last| last.id == entry.id) {
@@ -29,12 +33,12 @@ impl Host<Full> for RecordedRemovals {
     }
 }
 
-/// Returns whether this process has listed `member` as dead since before the request. Otherwise the member may have restarted,
+/// Returns whether `member` has been dead since before the request. Otherwise the member may have restarted,
 /// which adds no entry, and failed again.
 fn has_died_before(member: &Member, request: &Entry, cx: &Context<'_, Full>) -> bool {
     // A request that seems to lie in the future shows that the clocks differ by at least that much.
     let age = Duration::from_millis(cx.wall.0.abs_diff(request.at.0));
-    cx.now.since(member.since) > age
+    member.status_age(cx.now) > age
 }
 
 fn is_leave(entry: &Entry) -> bool {
@@ -79,6 +83,16 @@ impl Full {
             self.in_also(cx, |state, cx| state.prune(cx, PeerId::named(name)));
         }
         Ok(())
+    }
+
+    /// Completes the removal of all dead members. Marks those as left that are too old to be listed, and ends the wait of a
+    /// returning node whose seeds are silent. Returns the names of the members.
+    pub fn give_up_missing(&mut self, cx: &mut Context<'_, Self>) -> Vec<String> {
+        let unlisted = self.swim().missing_members().filter(|member| self.swim().member(member.id()).is_none());
+        let mut names: Vec<String> = unlisted.map(|member| member.name().to_owned()).collect();
+        names.retain(|name| self.force_leave(cx, name, false).is_ok());
+        self.give_up_silent_seeds(cx);
+        names
     }
 
     fn last_entry_about(&self, name: &str) -> Option<&Entry> {

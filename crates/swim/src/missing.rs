@@ -94,10 +94,13 @@ impl Swim {
 
     /// Returns whether `peer` is one of the [missing members](Swim::missing_members).
     pub fn is_missing(&self, peer: PeerId) -> bool {
-        match self.members.get(peer) {
-            Some(member) => member.status == Status::Dead && !member.pruned,
-            None => self.active.absent.by_id.get(&peer).is_some_and(|absent| absent.cause == Cause::Failed),
-        }
+        self.missing_member(peer).is_some()
+    }
+
+    /// Returns the [missing member](Swim::missing_members) with this id, whether it is listed or not.
+    pub fn missing_member(&self, peer: PeerId) -> Option<&Member> {
+        let member = self.members.get(peer).or_else(|| self.removable_absent(peer, false))?;
+        (member.status == Status::Dead && !member.pruned).then_some(member)
     }
 
     /// Returns a digest of the missing members, or `None` if there are none.

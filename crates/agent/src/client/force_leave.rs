@@ -1,9 +1,11 @@
 //! `bruit force-leave --dead`: marks every dead member as left.
 
+use super::http::Reply;
 use super::{Failure, Output, Request, decode, find, members, print_reply, report_failure};
 use crate::cli::Client;
-use bruit_api::membership::{ForceLeave, Member};
+use bruit_api::membership::{ForceLeave, ForceLeaveUnlisted, ForcedLeave, Member};
 use futures_util::{StreamExt, stream};
+use serde_json::Value;
 use std::process::ExitCode;
 
 /// The number of requests in flight. For each, the agent sends a ping every 300 ms, which is pending for a probe period. With
@@ -20,12 +22,24 @@ pub(super) async fn run(options: ForceLeave, agent: Option<&str>, format: Output
         find::agent(agent).await?.request(&request).await.map(|reply| (name, reply))
     });
     let mut replies = stream::iter(requests).buffered(MAX_CONCURRENT_REQUESTS);
+    let command = |name| Client::ForceLeave { name: Some(name), dead: false, left: false, prune, force };
     let mut code = ExitCode::SUCCESS;
     while let Some((name, reply)) = replies.next().await.transpose()? {
-        let command = Client::ForceLeave { name: Some(name), dead: false, left: false, prune, force };
-        if let Err(failure) = print_reply(&command, reply, format) {
+        if let Err(failure) = print_reply(&command(name), reply, format) {
             code = report_failure(failure);
         }
     }
+    for value in remove_unlisted(agent, prune).await? {
+        let ForcedLeave { name, .. } = decode(&value)?;
+        print_reply(&command(name), Reply { status: 200, value }, format)?;
+    }
     Ok(code)
+}
+
+/// Gives up the members that the agent misses but does not list. Returns the result for each.
+async fn remove_unlisted(agent: Option<&str>, prune: bool) -> Result<Vec<Value>, Failure> {
+    let request = Request::with_body("POST", "/v1/force-leave/unlisted", &ForceLeaveUnlisted { prune });
+    let reply = find::agent(agent).await?.request(&request).await?;
+    // An agent before 0.4.0 has neither such members nor this route.
+    if reply.status == 404 { Ok(Vec::new()) } else { decode(&reply.into_body()?) }
 }

@@ -149,6 +149,7 @@ fn every_response_matches_openapi() {
         ("POST", "/v1/services/{name}/fail", "/v1/services/job/fail", ""),
         ("DELETE", "/v1/services/{name}", "/v1/services/job", ""),
         ("DELETE", "/v1/services/{name}", "/v1/services/job", ""),
+        ("POST", "/v1/force-leave/unlisted", "/v1/force-leave/unlisted", "{}"),
         ("POST", "/v1/force-leave/left", "/v1/force-leave/left", ""),
         ("POST", "/v1/force-leave", "/v1/force-leave", "{\"name\":\"nobody\"}"),
         ("POST", "/v1/force-leave", "/v1/force-leave", "{\"name\":\"b\"}"),

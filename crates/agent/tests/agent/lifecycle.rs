@@ -52,6 +52,27 @@ fn force_leave_rejects_responsive_member() {
 }
 
 #[test]
+fn the_agent_that_stopped_last_waits_for_its_seed_until_the_advised_command() {
+    let machine = Machine::new();
+    let (a, seed) = machine.start("a", &[]);
+    let args = ["--join", &seed, "--bootstrap-expect", "2", "--data-dir", &machine.path("b")];
+    let (b, _) = machine.start("b", &args);
+    assert_exit(&machine.bruit(&["wait", "--agent", "b"]), 0);
+    a.terminate();
+    machine.wait_for_status("b", "a", "left");
+    b.terminate();
+
+    let _b = machine.start("b", &args);
+    wait::until("the agent names its wait and the remedy", || {
+        let health = text(&machine.bruit(&["health", "--agent", "b"]).stdout);
+        health.contains("keeps it from resuming alone") && health.contains("`bruit force-leave --dead`")
+    });
+    assert_eq!(get_from(&machine, "b", "/readyz").0, 503);
+    assert_exit(&machine.bruit(&["force-leave", "--dead", "--agent", "b"]), 0);
+    assert_exit(&machine.bruit(&["wait", "--agent", "b"]), 0);
+}
+
+#[test]
 fn an_event_and_tags_reach_a_monitor() {
     let (machine, _agents) = start_three(&[]);
     let mut monitor = machine.follow(&["monitor", "-o", "jsonl", "--agent", "c"]);

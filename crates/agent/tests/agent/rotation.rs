@@ -188,6 +188,24 @@ fn an_agent_that_was_stopped_gracefully_blocks_the_rotation_until_it_is_pruned()
 }
 
 #[test]
+fn a_dead_member_blocks_an_agent_that_joined_later_until_that_removes_it() {
+    let cluster = Cluster::new();
+    let machine = &cluster.machine;
+    let _a = cluster.start("a");
+    let b = cluster.start("b");
+    cluster.await_members(&["a", "b"], 2);
+    b.stop("-KILL");
+    machine.wait_for_status("a", "b", "dead");
+    let _c = cluster.start("c");
+    machine.wait_for_status("c", "b", "dead");
+    let stopped = machine.bruit(&["keys", "rotate", "--agent", "c"]);
+    assert_exit(&stopped, 5);
+    assert!(String::from_utf8_lossy(&stopped.stderr).contains("b is dead"), "{stopped:?}");
+    assert_exit(&machine.bruit(&["force-leave", "--dead", "--agent", "c"]), 0);
+    machine.wait_for_status("a", "b", "left");
+}
+
+#[test]
 fn the_advised_command_removes_all_members_that_have_left() {
     let cluster = Cluster::new();
     let machine = &cluster.machine;

@@ -36,6 +36,33 @@ impl Node {
         self.record(operation, &[name.to_owned()]).await
     }
 
+    /// Gives up the missing members that [`members`](Node::members) does not list, and returns the names of those that it knows.
+    ///
+    /// Members that died more than a day ago are removed as by [`force_leave`](Node::force_leave). A restarted node that waits
+    /// because its seeds are silent, and [`bootstrap_expect`](crate::Builder::bootstrap_expect) is above 1, resumes alone.
+    ///
+    /// # Errors
+    /// Fails like [`force_leave`](Node::force_leave).
+    ///
+    /// # Cancel safety
+    /// The members may or may not have been removed, and the action recorded.
+    pub async fn force_leave_unlisted(&self, prune: bool) -> Result<Vec<String>, CallError> {
+        if self.is_partial().await? {
+            return Err(CallError::Partial("a force-leave"));
+        }
+        let extensions = Arc::clone(&self.extensions);
+        let give_up = move |full: &mut Full, cx: &mut Context<'_, Full>| {
+            let names = full.give_up_missing(cx);
+            for name in &names {
+                remove(full, cx, &extensions, name, prune)?;
+            }
+            Ok::<_, CallError>(names)
+        };
+        let names = self.handle.command(give_up).await??;
+        self.record(if prune { Operation::Prune } else { Operation::ForceLeave }, &names).await?;
+        Ok(names)
+    }
+
     /// Prunes every member that has left, as [`force_leave`](Node::force_leave) does for one, and returns their sorted names.
     /// This includes members that only the history names, and those that were stopped for a restart and have not returned yet.
     ///

@@ -65,7 +65,7 @@ impl Builder {
 
     /// Sets the number of nodes, including this one, that must have met before they form a new cluster. It does not delay a node
     /// that reaches a running cluster or a node that it knew. Give all nodes the same number. Above 1, a restarted node whose seeds
-    /// are silent does not resume alone.
+    /// are silent does not resume alone, until [`force_leave_unlisted`](crate::Node::force_leave_unlisted) is called.
     ///
     /// This keeps a node that has lost its disk from starting a second cluster while it cannot reach the first. It requires full
     /// membership.

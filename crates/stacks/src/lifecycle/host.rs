@@ -126,18 +126,8 @@ impl Full {
         self.drain(cx);
     }
 
-    /// Completes the removal of all dead members. Marks those as left that are too old to be listed, and ends the wait of a
-    /// returning node whose seeds are silent. Returns the names of the members.
-    pub fn give_up_missing(&mut self, cx: &mut Context<'_, Self>) -> Vec<String> {
-        let unlisted = self.swim().missing_members().filter(|member| self.swim().member(member.id()).is_none());
-        let mut names: Vec<String> = unlisted.map(|member| member.name().to_owned()).collect();
-        names.retain(|name| self.force_leave(cx, name, false).is_ok());
-        self.give_up_silent_seeds(cx);
-        names
-    }
-
     /// Ends the wait of a returning node whose seeds are silent, since the operator does not expect its cluster behind them.
-    pub fn give_up_silent_seeds(&mut self, cx: &mut Context<'_, Self>) {
+    pub(crate) fn give_up_silent_seeds(&mut self, cx: &mut Context<'_, Self>) {
         self.lifecycle_mut().link.apply(Input::GaveUp);
         self.drain(cx);
     }

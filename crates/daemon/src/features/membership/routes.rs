@@ -11,7 +11,7 @@ use bruit::proto::Time;
 use bruit::stacks::lifecycle::Departure;
 use bruit::{CallError, Node, Status, Stopped};
 use bruit_api::membership::{
-    ForceLeave, ForcedLeave, Join, Joined, Leave, Left, Member, MemberQuery, MemberStatus, MembersQuery, Rtt,
+    ForceLeave, ForceLeaveUnlisted, ForcedLeave, Join, Joined, Leave, Left, Member, MemberQuery, MemberStatus, MembersQuery, Rtt,
 };
 use bruit_api::observer::AtQuery;
 use bruit_http::{Body, Caller, JsonResult, Path, Problem, ProblemCode, Query, Routes, body_json};
@@ -31,6 +31,7 @@ pub(super) fn routes() -> Routes<Arc<Agent>> {
         ("POST", "/v1/join", routing::post(join)),
         ("POST", "/v1/leave", routing::post(leave)),
         ("POST", "/v1/force-leave", routing::post(force_leave)),
+        ("POST", "/v1/force-leave/unlisted", routing::post(force_leave_unlisted)),
         ("POST", "/v1/force-leave/left", routing::post(prune_left)),
     ]
 }
@@ -160,6 +161,16 @@ async fn force_leave(
     }
     agent.node.on_behalf_of(caller.identity()).force_leave(&name, prune).await?;
     Ok(Json(ForcedLeave { name, pruned: prune }))
+}
+
+async fn force_leave_unlisted(
+    State(agent): State<Arc<Agent>>,
+    Extension(caller): Extension<Caller>,
+    body: Body,
+) -> JsonResult<Vec<ForcedLeave>> {
+    let ForceLeaveUnlisted { prune } = body_json(&body)?;
+    let names = agent.node.on_behalf_of(caller.identity()).force_leave_unlisted(prune).await?;
+    Ok(Json(names.into_iter().map(|name| ForcedLeave { name, pruned: prune }).collect()))
 }
 
 async fn prune_left(State(agent): State<Arc<Agent>>, Extension(caller): Extension<Caller>) -> JsonResult<Vec<ForcedLeave>> {
