@@ -195,6 +195,7 @@ fn timer_name(timer: &<Full as Protocol>::Timer) -> String {
         beside::Timer::Queries(timer) => format!("query.{timer:?}"),
         beside::Timer::Lifecycle(timer) => format!("lifecycle.{timer:?}"),
         beside::Timer::Unicast(timer) => format!("unicast.{timer:?}"),
+        beside::Timer::Extension(timer) => match *timer {},
     }
     .to_lowercase()
 }
