@@ -1,6 +1,7 @@
 //! Runs any protocol on tokio: the node's task, its sockets and its disk, and the handle that controls it.
 
 pub(crate) mod address;
+pub(crate) mod clock;
 mod connection;
 pub(crate) mod disk;
 pub(crate) mod driver;

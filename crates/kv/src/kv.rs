@@ -550,6 +550,7 @@ impl Protocol for Kv {
     }
 
     fn on_pause(&mut self, cx: &mut Context<'_, Self>, lost: Duration) {
+        self.distrust_long_pause(cx.now, lost);
         self.expire(cx);
         self.transfer.on_activity(cx.now);
         self.expiry.on_clock_step();

@@ -385,7 +385,7 @@ impl Bound {
             commands: CommandSender::new(commands),
             subscribers,
             meter,
-            epoch: task.epoch,
+            clock: Arc::clone(&task.clock),
             local: at,
             record,
             label: driver.label,

@@ -1,5 +1,6 @@
 //! The handle through which other tasks control a running node.
 
+use crate::runtime::clock::Clock;
 use crate::runtime::disk::{Storage, StorageMonitor};
 use crate::runtime::driver::{Stack, SubscriberEvent};
 use crate::runtime::encrypt::{Encrypt, Process};
@@ -20,7 +21,7 @@ use std::time::Duration;
 use tokio::runtime;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 /// How long [`Handle::stop`] waits for pending disk writes.
 const DISK_FLUSH_TIMEOUT: Duration = Duration::from_secs(10);
@@ -35,7 +36,7 @@ pub(super) struct Inner<P: Stack, E: SubscriberEvent> {
     pub(super) commands: CommandSender<P>,
     pub(super) subscribers: Arc<Subscribers<E>>,
     pub(super) meter: Arc<Meter>,
-    pub(super) epoch: Instant,
+    pub(super) clock: Arc<Clock>,
     pub(super) local: SocketAddr,
     pub(super) record: Arc<Record>,
     pub(super) label: String,
@@ -259,9 +260,14 @@ impl<P: Stack, E: SubscriberEvent> Handle<P, E> {
         &self.0.record
     }
 
-    /// Returns the current time on the node's monotonic clock, which its protocol uses for timestamps.
+    /// Returns the current time on the node's monotonic clock, which its protocol uses for timestamps. It includes the time
+    /// for which the machine was suspended.
     pub fn now(&self) -> Time {
-        Time(self.0.epoch.elapsed().as_micros() as u64)
+        self.0.clock.now()
+    }
+
+    pub(crate) fn clock(&self) -> &Arc<Clock> {
+        &self.0.clock
     }
 
     /// Returns the corruption found in the data directory at startup, if any. The damaged log was set aside, and the node runs

@@ -1,5 +1,6 @@
 //! Everything that a node takes from the machine that it runs on. The test kit substitutes a simulated machine.
 
+use crate::runtime::clock::SuspendMeter;
 use crate::runtime::disk::{DataDirectory, Directory};
 use crate::runtime::resolve::{self, Lookup};
 use crate::runtime::sockets::Sockets;
@@ -10,8 +11,8 @@ use std::cell::RefCell;
 use std::io;
 use std::path::PathBuf;
 use std::pin::Pin;
-use std::sync::Arc;
-use std::time::SystemTime;
+use std::sync::{Arc, LazyLock};
+use std::time::{Duration, SystemTime};
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
@@ -31,6 +32,11 @@ pub(crate) trait Platform: Send + Sync {
     fn entropy(&self) -> io::Result<u64>;
 
     fn wall_clock(&self) -> Wall;
+
+    /// Returns the time that tokio's clock has missed in suspends of the machine, since any fixed point. It never decreases.
+    fn suspended_time(&self) -> Duration {
+        Duration::ZERO
+    }
 
     fn spawn(&self, task: BoxFuture<()>) -> AbortHandle;
 
@@ -93,6 +99,11 @@ impl Platform for System {
 
     fn wall_clock(&self) -> Wall {
         Wall(SystemTime::UNIX_EPOCH.elapsed().map_or(0, |elapsed| elapsed.as_millis() as u64))
+    }
+
+    fn suspended_time(&self) -> Duration {
+        static METER: LazyLock<SuspendMeter> = LazyLock::new(SuspendMeter::start);
+        METER.read()
     }
 
     fn spawn(&self, task: BoxFuture<()>) -> AbortHandle {

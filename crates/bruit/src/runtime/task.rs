@@ -4,6 +4,7 @@
 //! next deadline. It handles a bounded amount of that input, runs the timers that are due, and executes the node's outputs.
 //! Nothing else wakes the task.
 
+use crate::runtime::clock::Clock;
 use crate::runtime::connection::{Connection, ConnectionContext, ConnectionEvent, EVENT_CAPACITY};
 use crate::runtime::disk::{Disk, Outcome};
 use crate::runtime::driver::{MapEvent, MapMismatch, Stack, SubscriberEvent};
@@ -109,8 +110,9 @@ pub(crate) struct Task<P: Stack, E: SubscriberEvent> {
     faults: InjectedFaults,
     disk: Disk,
     write_ahead: WriteAhead<E>,
-    /// The origin of the node's monotonic clock.
-    pub(crate) epoch: Instant,
+    pub(crate) clock: Arc<Clock>,
+    /// The suspended time that has been reported to the node.
+    suspended: Duration,
     /// The index of the input source to poll next.
     next_source: u8,
     timer: Pin<Box<Sleep>>,
@@ -128,8 +130,8 @@ impl<P: Stack, E: SubscriberEvent> Task<P, E> {
     ) -> Task<P, E> {
         let Resources { platform, faults, disk, write_ahead, subscribers, meter } = resources;
         let (report_sender, reports) = mpsc::channel(EVENT_CAPACITY);
+        let clock = Arc::new(Clock::start(Arc::clone(&platform)));
         let connections = ConnectionContext { reports: report_sender, meter, platform };
-        let epoch = Instant::now();
         Task {
             node,
             sockets,
@@ -142,9 +144,10 @@ impl<P: Stack, E: SubscriberEvent> Task<P, E> {
             faults,
             disk,
             write_ahead,
-            epoch,
+            clock,
+            suspended: Duration::ZERO,
             next_source: 0,
-            timer: Box::pin(sleep_until(epoch)),
+            timer: Box::pin(sleep_until(Instant::now())),
             armed: None,
             accept_at: None,
         }
@@ -392,7 +395,7 @@ impl<P: Stack, E: SubscriberEvent> Task<P, E> {
         while let Some(failure) = self.node.next_failure() {
             let peer_name = failure.peer.and_then(|peer| self.node.name(peer));
             let has_left = (self.hooks.has_left)(self.node.protocol(), failure.peer);
-            failures::log(&failure, &Circumstances { peer_name, has_left, uptime: self.epoch.elapsed() });
+            failures::log(&failure, &Circumstances { peer_name, has_left, uptime: self.clock.now().since(Time::ZERO) });
         }
     }
 
@@ -426,7 +429,7 @@ impl<P: Stack, E: SubscriberEvent> Task<P, E> {
 
     /// Sets the timer to the earliest of the node's deadline, the next `accept` retry and the write-ahead deadline.
     fn arm(&mut self) {
-        let due = self.node.deadline().map(|(at, _)| self.epoch + Duration::from_micros(at.0));
+        let due = self.node.deadline().map(|(at, _)| self.clock.instant_with(at, self.suspended));
         let at = due.into_iter().chain(self.accept_at).chain(self.write_ahead.deadline()).min();
         if let Some(at) = at
             && self.armed != Some(at)
@@ -436,9 +439,15 @@ impl<P: Stack, E: SubscriberEvent> Task<P, E> {
         self.armed = at;
     }
 
-    fn now(&self) -> Now {
-        let mono = Time(self.epoch.elapsed().as_micros() as u64);
-        Now { mono, wall: self.connections.platform.wall_clock() }
+    /// Reads the clocks. A suspend is reported to the node at once, so that not even a read sees the state from before it.
+    fn now(&mut self) -> Now {
+        let suspended = self.clock.suspended();
+        let now = Now { mono: self.clock.now_with(suspended), wall: self.connections.platform.wall_clock() };
+        if suspended > self.suspended {
+            self.node.resume(now, suspended - self.suspended);
+            self.suspended = suspended;
+        }
+        now
     }
 }
 

@@ -56,6 +56,19 @@ impl Kv {
         }
     }
 
+    /// Handles a pause, before any value expires by it. A long one is probably a suspend. The hardware clock has measured that,
+    /// like the downtime before a start, so the peers' deadlines take precedence.
+    pub(super) fn distrust_long_pause(&mut self, now: Time, lost: Duration) {
+        if lost <= Duration::from_millis(TOLERANCE_MS) {
+            return;
+        }
+        let table = self.table();
+        let elapsed = self.millis(now).saturating_sub(table.now);
+        let unverified: Vec<_> = table.expiring().collect();
+        let has_expired = unverified.first().is_some_and(|hash| table.remaining(*hash) <= elapsed);
+        self.expiry.verify_again(unverified, has_expired);
+    }
+
     /// Compares the age of the database with the one that a replica has reported.
     pub(super) fn compare_age(&mut self, cx: Cx<'_, '_>, peer: PeerId, theirs: u64) {
         let mine = self.database_age(cx.now);

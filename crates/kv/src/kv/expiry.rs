@@ -1,14 +1,14 @@
 //! Keeps replicas in agreement about TTLs.
 //!
 //! A TTL runs on the monotonic clock and is replicated as the time that remains, so wall clocks do not matter while a process
-//! runs. Only the wall clock can measure a process's downtime, however, and the monotonic clock may stop in a suspended machine.
+//! runs. A restart or a suspend is measured by a clock that may be wrong, however, and a frozen virtual machine measures nothing.
 //! Checksums cover versions but not deadlines, so anti-entropy cannot find the resulting errors.
 //!
 //! An *audit* requests a sample of the entries with a TTL from peers and compares the time that remains. If any differs, it
 //! checks all of them:
 //!
-//! * After a restart the local deadlines are *unverified*. The node takes its peers' deadlines and does not answer audits itself.
-//!   If all replicas have restarted, one of them stops waiting first and becomes the reference.
+//! * After a restart or a long pause the local deadlines are *unverified*. The node takes its peers' deadlines and does not answer
+//!   audits itself. If all replicas have restarted, one of them stops waiting first and becomes the reference.
 //! * Otherwise the earlier deadline wins, because a delayed message or a stopped clock only ever makes a deadline later.
 //!
 //! Deadlines also become unverified when a handshake puts them [in doubt](super::downtime). All of those are audited.
@@ -41,7 +41,7 @@ const MAX_DELAYED: usize = 1 << 16;
 
 #[derive(Debug, Default)]
 pub(super) struct Expiry {
-    /// The entries with a TTL that were restored from disk, by deadline, and those in doubt. Empty once they are verified.
+    /// The entries with a TTL that predate the last downtime, by deadline, and those in doubt. Empty once they are verified.
     unverified: Vec<KeyHash>,
     /// Whether some unverified entries expired while the process was down, possibly because of a wrong clock.
     expired_while_down: bool,
@@ -91,6 +91,14 @@ impl Expiry {
 
     pub(super) fn is_verified(&self) -> bool {
         self.unverified.is_empty()
+    }
+
+    /// Makes these entries unverified, and discards the audit in progress.
+    pub(super) fn verify_again(&mut self, entries: Vec<KeyHash>, expired_while_down: bool) {
+        self.expired_while_down = expired_while_down;
+        self.unverified = entries;
+        self.silent_rounds = 0;
+        self.audit = None;
     }
 
     /// Starts an audit of all unverified entries and of the values in doubt, against the peer that has revealed the missed time.

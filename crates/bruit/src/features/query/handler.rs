@@ -3,9 +3,9 @@
 use super::router::{HandlerId, Router};
 use super::{Answer, Outcome, QueryError, QueryId, run_detached};
 use crate::node::Node;
+use crate::runtime::clock::Clock;
 use crate::runtime::handle::CommandSender;
 use crate::runtime::platform::Platform;
-use bruit_proto::Time;
 use bruit_stacks::Full;
 use bruit_stacks::query::Request;
 use futures_core::Stream;
@@ -16,7 +16,6 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::sync::mpsc;
-use tokio::time::Instant;
 
 /// The number of unread queries that a handler holds. With payloads of the maximum size they take 8 MiB.
 const QUEUE_CAPACITY: usize = 256;
@@ -30,8 +29,7 @@ pub struct Handler {
     router: Arc<Router>,
     requests: mpsc::Receiver<Request>,
     commands: CommandSender<Full>,
-    /// The origin of the node's monotonic clock, or slightly earlier.
-    epoch: Instant,
+    clock: Arc<Clock>,
     platform: Arc<dyn Platform>,
 }
 
@@ -39,13 +37,12 @@ impl Handler {
     pub(super) fn register(node: &Node, names: Vec<String>) -> Result<Handler, QueryError> {
         let (router, (sender, requests)) = (Arc::clone(node.query_router()), mpsc::channel(QUEUE_CAPACITY));
         let id = router.register(names, Box::new(move |request| sender.try_send(request).err().map(|_| Outcome::Busy)))?;
-        let epoch = Instant::now() - node.handle().now().since(Time::ZERO);
         Ok(Handler {
             id,
             router,
             requests,
             commands: node.handle().commands().clone(),
-            epoch,
+            clock: Arc::clone(node.handle().clock()),
             platform: Arc::clone(node.handle().platform()),
         })
     }
@@ -63,7 +60,7 @@ impl Handler {
     fn incoming(&self, request: Request) -> IncomingQuery {
         IncomingQuery {
             request,
-            epoch: self.epoch,
+            clock: Arc::clone(&self.clock),
             platform: Arc::clone(&self.platform),
             router: Arc::clone(&self.router),
             commands: Some(self.commands.clone()),
@@ -105,7 +102,7 @@ impl fmt::Debug for Handler {
 #[must_use = "the query fails if it is dropped without an answer"]
 pub struct IncomingQuery {
     request: Request,
-    epoch: Instant,
+    clock: Arc<Clock>,
     platform: Arc<dyn Platform>,
     router: Arc<Router>,
     /// `None` once the query is answered.
@@ -141,12 +138,12 @@ impl IncomingQuery {
     /// Returns the time after which work on the query must not start. The asking node waits [`ANSWER_GRACE`](super::ANSWER_GRACE)
     /// longer, so that a handler can report that it ran out of time.
     pub fn deadline(&self) -> std::time::Instant {
-        (self.epoch + self.request.deadline.monotonic.since(Time::ZERO)).into_std()
+        self.clock.instant_with(self.request.deadline.monotonic, self.clock.suspended()).into_std()
     }
 
     /// Returns the time until the deadline, or zero if it has passed. Time during which the machine was suspended counts.
     pub fn remaining(&self) -> Duration {
-        self.request.deadline.remaining(Time::ZERO + self.epoch.elapsed(), self.platform.wall_clock())
+        self.request.deadline.remaining(self.clock.now(), self.platform.wall_clock())
     }
 
     /// Returns whether the asking node has cancelled the query. [Refuse](IncomingQuery::refuse) it then, unless it has started.

@@ -1,0 +1,92 @@
+//! A node's monotonic time, which includes the time that its machine spends suspended.
+//!
+//! Tokio's clock stops during a suspend, while TTLs run out and events age on the other nodes. With that time added, a suspend is
+//! a pause of the process, which every protocol handles. The wall clock plays no part, so setting it has no effect.
+
+use crate::runtime::platform::Platform;
+use bruit_proto::Time;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// The clock of one node, shared by its task and its handles.
+pub(crate) struct Clock {
+    platform: Arc<dyn Platform>,
+    epoch: Instant,
+    /// The platform's suspended time at the epoch.
+    suspended_before: Duration,
+}
+
+impl Clock {
+    pub(crate) fn start(platform: Arc<dyn Platform>) -> Clock {
+        Clock { epoch: Instant::now(), suspended_before: platform.suspended_time(), platform }
+    }
+
+    pub(crate) fn now(&self) -> Time {
+        self.now_with(self.suspended())
+    }
+
+    /// Returns the time for which the machine has been suspended since the clock started.
+    pub(crate) fn suspended(&self) -> Duration {
+        self.platform.suspended_time().saturating_sub(self.suspended_before)
+    }
+
+    /// Returns the current time, given a reading of [`suspended`](Clock::suspended).
+    pub(crate) fn now_with(&self, suspended: Duration) -> Time {
+        Time::ZERO + self.epoch.elapsed() + suspended
+    }
+
+    /// Converts a time to tokio's clock, given a reading of [`suspended`](Clock::suspended).
+    pub(crate) fn instant_with(&self, time: Time, suspended: Duration) -> Instant {
+        self.epoch + (time - suspended).since(Time::ZERO)
+    }
+}
+
+/// Measures the operating system's suspends, as the lead of its boot clock over its monotonic clock.
+///
+/// The two cannot be read at once. The boot clock is read last at the start and first afterwards, so that a delay between two
+/// readings can only understate the lead.
+pub(super) struct SuspendMeter {
+    monotonic_start: std::time::Instant,
+    boot_start: Option<Duration>,
+    /// The greatest lead so far, in milliseconds.
+    lead: AtomicU64,
+}
+
+impl SuspendMeter {
+    pub(super) fn start() -> SuspendMeter {
+        let monotonic_start = std::time::Instant::now();
+        SuspendMeter { monotonic_start, boot_start: boot_time(), lead: AtomicU64::new(0) }
+    }
+
+    /// Returns the suspended time since the start, which never decreases.
+    pub(super) fn read(&self) -> Duration {
+        let boot = boot_time().zip(self.boot_start).map_or(Duration::ZERO, |(now, start)| now.saturating_sub(start));
+        self.record(boot.saturating_sub(self.monotonic_start.elapsed()))
+    }
+
+    fn record(&self, lead: Duration) -> Duration {
+        let lead = lead.as_millis() as u64;
+        Duration::from_millis(self.lead.fetch_max(lead, Ordering::Relaxed).max(lead))
+    }
+}
+
+/// Reads the clock that has the rate of [`std::time::Instant`], but also runs during a suspend.
+#[cfg(any(target_os = "linux", target_os = "android", target_os = "macos"))]
+fn boot_time() -> Option<Duration> {
+    #[cfg(target_os = "macos")]
+    const CLOCK: libc::clockid_t = libc::CLOCK_MONOTONIC_RAW;
+    #[cfg(not(target_os = "macos"))]
+    const CLOCK: libc::clockid_t = libc::CLOCK_BOOTTIME;
+    nix::time::ClockId::from_raw(CLOCK).now().ok().map(Duration::from)
+}
+
+/// Other systems rely on [`std::time::Instant`] alone. On Windows, it includes suspends.
+#[cfg(not(any(target_os = "linux", target_os = "android", target_os = "macos")))]
+fn boot_time() -> Option<Duration> {
+    None
+}
+
+#[cfg(test)]
+mod tests;
