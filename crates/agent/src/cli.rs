@@ -216,10 +216,10 @@ pub(crate) enum Client {
     },
     /// Leave the cluster gracefully and stop the agent.
     ///
-    /// The agent first hands its key-value data over to another replica. If no replica confirms the data, the command exits 5 and
+    /// The agent first hands its key-value data and its events over. If no other node confirms them, the command exits 5 and
     /// the agent keeps running.
     Leave {
-        /// Leave without handing data over. Writes that only this agent has may be lost.
+        /// Leave without a handover. Writes and events that only this agent has may be lost.
         #[arg(long)]
         force: bool,
         #[arg(hide = true, value_parser = refuse_member)]

@@ -33,7 +33,7 @@ pub struct NewEvent {
     pub timeout_ms: Option<u64>,
 }
 
-/// An event that was broadcast. The fields other than `name` and `id` are present only if the request has `wait`.
+/// An event that was broadcast. The fields about acknowledgements are present only if the request has `wait`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Event"))]
 #[serde(default)]
@@ -58,6 +58,9 @@ pub struct SentEvent {
     /// Whether the number of acknowledgements requested with `wait` was reached.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub met: Option<bool>,
+    /// Present if the request has no `wait` and the agent is not in contact with its cluster, so that the event is delayed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
 }
 
 keywords! {

@@ -241,7 +241,7 @@ pub(crate) fn operations() -> Vec<Operation> {
         Operation::new("post", "/v1/leave")
             .scope("admin")
             .summary(
-                "Hand over key-value data, leave the cluster gracefully and exit. If no other replica confirms the data, the \
+                "Hand over key-value data and events, leave the cluster gracefully and exit. If no other node confirms them, the \
                  request fails with the problem `not-safe` and the agent keeps running.",
             )
             .query::<crate::observer::AtQuery>()

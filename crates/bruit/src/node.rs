@@ -3,7 +3,7 @@
 pub(crate) mod events;
 pub(crate) mod extension;
 mod join;
-mod lifecycle;
+pub(crate) mod lifecycle;
 pub(crate) mod member_watch;
 pub(crate) mod network_fault;
 pub(crate) mod operator_log;
@@ -154,8 +154,8 @@ impl Node {
 
     /// Broadcasts an event to all members, including this node. Each member delivers it once, as [`Event::Delivered`].
     ///
-    /// This returns without waiting for delivery. A node that has just joined holds the event for up to a second, until its
-    /// clock has caught up with the cluster's. The name must be 1 to 128 bytes long, and the payload at most 512 bytes unless
+    /// This returns without waiting for delivery. A new node holds up to 64 events until it has found its cluster and has that
+    /// cluster's clock; further calls wait. The name must be 1 to 128 bytes long, and the payload at most 512 bytes unless
     /// [configured](crate::stacks::events::Config::payload) otherwise.
     ///
     /// The cluster as a whole is limited to bursts of 512 events or 128 KiB, and to 2,000 events or 512 KiB a second. Above that

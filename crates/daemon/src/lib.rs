@@ -253,7 +253,17 @@ async fn leave(agent: &Agent) -> Result<()> {
     if status.leave_unconfirmed {
         warn!(target: LOG, "{LEAVE_UNCONFIRMED}");
     }
-    if !status.handover_failed && status.phase != lifecycle::Phase::HandingOver {
+    if status.events_unconfirmed {
+        let error = anyhow!(
+            "no other node confirmed an event of this agent within {handover:?}, so it may be lost: if `bruit event ls` on a \
+             member does not list it, send it again there"
+        );
+        if !status.data_unconfirmed {
+            return Err(error);
+        }
+        warn!(target: LOG, "{error}");
+    }
+    if !status.data_unconfirmed && status.phase != lifecycle::Phase::HandingOver {
         return Ok(());
     }
     let effect = match agent.settings().data_dir {

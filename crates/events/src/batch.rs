@@ -113,7 +113,7 @@ impl Batch {
 }
 
 impl<S: Spread> Events<S> {
-    /// Returns whether new events are forwarded in batches. Until the node has joined, deferred events use [`Timer::Release`].
+    /// Returns whether new events are forwarded in batches.
     pub(crate) fn is_batching(&self, now: Time) -> bool {
         self.joined && !self.batch.is_closed && self.batch.is_under_load(now) && self.spread.allows_batching()
     }

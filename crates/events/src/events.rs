@@ -1,7 +1,9 @@
 //! The protocol's state, its [`Protocol`] implementation, and the path of an event from receipt to delivery and relay.
 
 use crate::batch::Batch;
+use crate::broadcast::Search;
 use crate::config::Config;
+use crate::confirmation::Confirmation;
 use crate::counters::Counters;
 use crate::coverage_tracker::CoverageTracker;
 use crate::delivery::Delivery;
@@ -30,9 +32,9 @@ use std::sync::Arc;
 pub enum Timer {
     /// Checks that the ring neighbours have the latest events, after a period without new ones.
     Check,
-    /// Closes the repair sessions that have nothing left to send, and attends to the events that wait for earlier ones.
+    /// Closes the repair sessions that have nothing left to send, and attends to the events that wait for others or the clock.
     Finish,
-    /// Sends the events that were held back: those deferred until the clock is synced, or a batch under load.
+    /// Sends the batch of events that were held back under load.
     Release,
     /// Persists the stamps of received events.
     Keep,
@@ -101,6 +103,10 @@ pub struct Events<S: Spread = SpreadMode> {
     pub(crate) joined: bool,
     /// Local events that wait for the clock to be synced.
     pub(crate) deferred: Vec<UserEvent>,
+    /// When the deferred events are published without a synced clock.
+    pub(crate) deferred_until: Option<Time>,
+    pub(crate) search: Search,
+    pub(crate) confirmation: Confirmation,
     /// Whether any digest has matched since the last outbound session. If so, a current mismatch has a new cause.
     pub(crate) matched_since_session: bool,
     pub(crate) loss_detection: LossDetection,
@@ -148,6 +154,9 @@ impl<S: Spread> Events<S> {
             neighbour_check: NeighbourCheck::default(),
             joined: false,
             deferred: Vec::new(),
+            deferred_until: None,
+            search: Search::None,
+            confirmation: Confirmation::default(),
             matched_since_session: false,
             loss_detection: LossDetection::default(),
             sessions: session::sessions(me, &config),
@@ -383,8 +392,7 @@ impl<S: Spread> Protocol for Events<S> {
         match timer {
             Timer::Check => self.check_neighbours(cx),
             Timer::Finish => self.on_wake(cx),
-            Timer::Release if self.joined => self.send_batch(cx),
-            Timer::Release => self.mark_joined(cx),
+            Timer::Release => self.send_batch(cx),
             Timer::Keep => self.flush(cx),
             Timer::Cover => self.send_reports(cx),
         }

@@ -33,6 +33,7 @@ impl<S: Spread> Events<S> {
                 (self.mismatch_since, self.mismatch_peer) = (None, None);
             }
             self.matched_since_session = true;
+            self.confirmation.on_matching_digest();
             self.on_caught_up(cx, Some(peer));
             self.detect_losses(cx);
             if self.neighbour_check.confirm(cx.peers, self.me, peer) {

@@ -27,6 +27,8 @@
 //! * **Joining.** Each copy carries the event's age, and a node delivers only events sent after it became a member. A new node
 //!   therefore stores older events, and serves them for repair, without delivering them, while a node that was partitioned
 //!   delivers the events that it missed. [`Config::replay`] delivers the older events too.
+//! * **Local events** are stamped only once the node has the cluster's clock, and never while it is
+//!   [searching](Events::set_searching). [`Events::confirmed_time`] shows which of them another node has.
 //! * **Restarts.** With persistence, an event's stamp is written before the event is delivered. After a restart, the node
 //!   restores its stamps and clock, and delivers the events sent while it was down, provided that its peers still store them.
 //! * **Dissemination.** A [`Spread`] strategy decides where copies are sent. [`Relay`] is the built-in gossip, and [`Carried`]
@@ -49,6 +51,7 @@ mod broadcast;
 mod carried_event;
 mod carrier;
 mod config;
+mod confirmation;
 mod counters;
 mod coverage;
 mod coverage_tracker;

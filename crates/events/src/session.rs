@@ -61,6 +61,7 @@ impl<S: Spread> Events<S> {
             let in_flight = self.store.entries().rev().take_while(|stored| stored.age(cx.now) < self.config.quiet).count();
             let hello = session.state.hello(&self.store, self.clock.now(), in_flight);
             session.queue_message(Message::Hello(hello));
+            self.confirmation.on_hello_sent();
             cx.wake(stream);
         }
     }
@@ -137,7 +138,9 @@ impl<S: Spread> Events<S> {
             let (mut want, missing_at_peer) = session.state.want(&self.store, reply);
             self.store.losses.ledger().append_to(&mut want, cx.now);
             session.queue_message(Message::Want(want));
-            session.queue_items(session.state.wanted(&self.store, wanted));
+            let wanted = session.state.wanted(&self.store, wanted);
+            self.confirmation.on_reply(wanted.iter().chain(&missing_at_peer).filter(|stamp| stamp.id.origin == self.me));
+            session.queue_items(wanted);
             session.queue_items(missing_at_peer);
             session.end();
             cx.wake(stream);

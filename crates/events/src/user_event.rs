@@ -148,7 +148,9 @@ impl fmt::Display for Refused {
                     UserEvent::MAX_SIZE
                 )
             }
-            Refused::Joining => f.write_str("the node is still joining and its queue of deferred events is full; try again"),
+            Refused::Joining => f.write_str(
+                "the node is still joining and its queue of deferred events is full; try again once it has found its cluster",
+            ),
         }
     }
 }

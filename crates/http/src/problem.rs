@@ -162,7 +162,9 @@ impl From<CallError> for Problem {
             CallError::Undelivered(_) => (StatusCode::GATEWAY_TIMEOUT, ProblemCode::Timeout),
             CallError::NoRing => return Problem::new(StatusCode::CONFLICT, ProblemCode::NoRing, NO_RING),
             CallError::NotSafe { .. } => (StatusCode::GATEWAY_TIMEOUT, ProblemCode::NotSafe),
-            CallError::NotHandedOver { .. } => (StatusCode::GATEWAY_TIMEOUT, ProblemCode::NotSafe),
+            CallError::NotHandedOver { .. } | CallError::EventsNotHandedOver { .. } => {
+                (StatusCode::GATEWAY_TIMEOUT, ProblemCode::NotSafe)
+            }
             CallError::TooManyEvents => (StatusCode::TOO_MANY_REQUESTS, ProblemCode::TooManyEvents),
             CallError::NotRemoved(state::NotRemoved::Unknown(_)) => (StatusCode::NOT_FOUND, ProblemCode::UnknownKey),
             CallError::NotRemoved(state::NotRemoved::Stopped) => (StatusCode::SERVICE_UNAVAILABLE, ProblemCode::Stopped),
@@ -176,6 +178,7 @@ impl From<CallError> for Problem {
             CallError::Event(events::Refused::Payload { size, .. }) if size <= events::UserEvent::MAX_PAYLOAD => {
                 "; the setting `events.max_payload` raises it"
             }
+            CallError::Event(events::Refused::Joining) => "; `bruit health` shows what it waits for",
             _ => "",
         };
         Problem::new(status, code, format!("{error}{remedy}"))

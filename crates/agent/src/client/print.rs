@@ -56,9 +56,7 @@ pub(super) fn text(command: &Client, body: &Value) -> Result<(), Failure> {
         Client::ForceLeave { name, prune, .. } => {
             println!("{} has left{}", name.as_deref().unwrap_or_default(), if *prune { " and was pruned" } else { "" })
         }
-        Client::Event { subcommand: None, options } if options.wait.is_none() => {
-            println!("sent event {}", options.name.as_deref().unwrap_or_default())
-        }
+        Client::Event { subcommand: None, options } if options.wait.is_none() => event::sent(&decode(body)?),
         Client::Event { subcommand: None, .. } => event::coverage(&decode(body)?),
         Client::Event { subcommand: Some(EventCommand::Ls { tree: None }), .. } => event::recent(&decode::<Vec<_>>(body)?),
         Client::Event { subcommand: Some(EventCommand::Ls { tree: Some(_) }), .. } => event::tree(&decode(body)?),

@@ -73,6 +73,26 @@ fn the_agent_that_stopped_last_waits_for_its_seed_until_the_advised_command() {
 }
 
 #[test]
+fn leave_fails_while_an_event_has_reached_nobody() {
+    let machine = Machine::new();
+    let (_a, _) = machine.start("a", &["--bootstrap-expect", "2"]);
+    assert_stderr(&machine.run("event deploy --agent a"), 0, &["until the agent reaches its cluster", "1 of the 2 nodes"]);
+    assert_stderr(&machine.run("leave --agent a"), 5, &["confirmed an event", "1 of the 2 nodes", "--force"]);
+    let (_b, _) = machine.start("b", &["--join", &machine.address_of("a")]);
+    machine.until(&["event", "ls", "--agent", "b"], |all| all[0]["name"] == "deploy");
+    assert_exit(&machine.run("leave --agent a"), 0);
+}
+
+#[test]
+fn signal_reports_an_event_that_has_reached_nobody() {
+    let machine = Machine::new();
+    let (a, _) = machine.start("a", &["--bootstrap-expect", "2"]);
+    assert_exit(&machine.run("event deploy --agent a"), 0);
+    let (status, log) = a.stop("-TERM");
+    assert!(status.code() == Some(1) && log.contains("send it again"), "{log}");
+}
+
+#[test]
 fn an_event_and_tags_reach_a_monitor() {
     let (machine, _agents) = start_three(&[]);
     let mut monitor = machine.follow(&["monitor", "-o", "jsonl", "--agent", "c"]);

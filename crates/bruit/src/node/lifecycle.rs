@@ -12,6 +12,17 @@ use tracing::warn;
 /// A timeout of zero is invalid.
 const MIN_TIME_LEFT: Duration = Duration::from_millis(1);
 
+/// Returns the outcome of a handover that was limited to `timeout`.
+pub(crate) fn handover_result(status: Status, timeout: Duration) -> Result<(), CallError> {
+    if status.data_unconfirmed {
+        Err(CallError::NotHandedOver { timeout })
+    } else if status.events_unconfirmed {
+        Err(CallError::EventsNotHandedOver { timeout })
+    } else {
+        Ok(())
+    }
+}
+
 impl Node {
     /// Returns whether the node is searching for its cluster, is a member of it, is cut off from it or is leaving it. A node that
     /// has stopped keeps its last status: see [`is_running`](Node::is_running).
@@ -63,12 +74,12 @@ impl Node {
 
     /// Leaves the cluster gracefully and stops the node.
     ///
-    /// A node with a key-value store first hands its data over, for up to eight seconds, and then leaves even if that failed.
+    /// The node first hands its key-value data and its events over, for up to eight seconds, and then leaves even if that failed.
     /// [`try_leave`](Node::try_leave) keeps the node running instead. The rest is as in [`leave_now`](Node::leave_now).
     ///
     /// # Errors
-    /// Returns [`Stopped`] if the node has stopped without handing its data over, before or during this call. Writes that only
-    /// this node had are then in its data directory, or lost; [`Status::handover_failed`] is set.
+    /// Returns [`Stopped`] if the node has stopped without a handover, before or during this call. Events that only this node
+    /// had are then lost, and so are such writes without a data directory; [`Status::handover_failed`] is set.
     ///
     /// # Cancel safety
     /// Once this has been polled, the node completes the leave and stops by itself.
@@ -77,20 +88,20 @@ impl Node {
         if status.handover_failed { Err(Stopped) } else { Ok(()) }
     }
 
-    /// Leaves the cluster like [`leave`](Node::leave), but only if other replicas have stored its data within `handover`.
+    /// Leaves the cluster like [`leave`](Node::leave), but only if other nodes confirm its data and events within `handover`.
     ///
     /// # Errors
-    /// Returns [`CallError::NotHandedOver`] if they have not. The node then keeps running, and accepts writes again. Also fails if
-    /// the node has stopped.
+    /// Returns [`CallError::NotHandedOver`] if the data is not confirmed, or else [`CallError::EventsNotHandedOver`] if an event
+    /// is not. The node then keeps running, and accepts writes again. Also fails if the node has stopped.
     ///
     /// # Cancel safety
     /// Once this has been polled, the node either leaves and stops by itself, or accepts writes again after `handover`.
     pub async fn try_leave(&self, handover: Duration) -> Result<(), CallError> {
         let status = self.depart(Some(handover), true).await?;
-        if status.handover_failed { Err(CallError::NotHandedOver { timeout: handover }) } else { Ok(()) }
+        handover_result(status, handover)
     }
 
-    /// Leaves the cluster without handing data over, and stops the node.
+    /// Leaves the cluster without handing data or events over, and stops the node.
     ///
     /// The request is recorded in the history and passed to another node, if that takes at most two seconds. The node then
     /// notifies its peers and waits up to ten seconds for their acknowledgement.
@@ -115,7 +126,10 @@ impl Node {
             node.handle().command(move |full, cx| full.depart(cx, request)).await?;
             let status = node.wait_for_lifecycle(|status| !matches!(status.phase, Phase::HandingOver | Phase::Leaving)).await?;
             if status.phase == Phase::Left {
-                if status.handover_failed {
+                if status.events_unconfirmed {
+                    warn!(target: "bruit::driver", "left the cluster with an event that no other node has confirmed");
+                }
+                if status.data_unconfirmed {
                     warn!(target: "bruit::driver", "left the cluster although no other replica has confirmed the key-value data");
                 }
                 node.handle().finish().await;

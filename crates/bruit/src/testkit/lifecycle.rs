@@ -1,6 +1,7 @@
 //! The lifecycle of simulated nodes: their seeds, and leaving.
 
 use super::{Cluster, SimNode, World};
+use crate::node::lifecycle::handover_result;
 use crate::types::error::{CallError, Stopped};
 use bruit_sim::name;
 use bruit_stacks::Full;
@@ -64,12 +65,12 @@ impl SimNode<'_> {
         if self.depart(DEFAULT_HANDOVER_TIMEOUT, false)?.handover_failed { Err(Stopped) } else { Ok(()) }
     }
 
-    /// Leaves the cluster only if other replicas store the node's data within `handover`.
+    /// Leaves the cluster only if other nodes confirm the node's data and events within `handover`.
     ///
     /// # Errors
     /// Fails like [`Node::try_leave`](crate::Node::try_leave).
     pub fn try_leave(&mut self, handover: Duration) -> Result<(), CallError> {
-        if self.depart(handover, true)?.handover_failed { Err(CallError::NotHandedOver { timeout: handover }) } else { Ok(()) }
+        handover_result(self.depart(handover, true)?, handover)
     }
 
     fn depart(&mut self, handover: Duration, stays_on_failure: bool) -> Result<Status, Stopped> {

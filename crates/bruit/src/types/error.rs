@@ -301,6 +301,12 @@ pub enum CallError {
         /// How long the node waited.
         timeout: std::time::Duration,
     },
+    /// No other node confirmed an event of this node in time. The node still runs, and sends it when it reaches its cluster.
+    #[error("no other node confirmed an event of this node within {timeout:?}; leaving now may lose the event")]
+    EventsNotHandedOver {
+        /// How long the node waited.
+        timeout: std::time::Duration,
+    },
     /// The key-value store is not enabled on this node.
     #[error("the key-value store is not enabled; call `Builder::kv`")]
     NoKv,

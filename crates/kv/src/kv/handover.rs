@@ -82,6 +82,15 @@ impl Kv {
         self.flush(cx);
     }
 
+    /// Accepts writes again after a handover, because the node stays for another reason.
+    pub fn cancel_handover(&mut self, cx: &mut Context<'_, Self>) {
+        self.expire(cx);
+        if self.is_leaving() {
+            self.handover = None;
+        }
+        self.flush(cx);
+    }
+
     /// Returns the state of the last handover, if one was started.
     pub fn handover(&self) -> Option<HandoverState> {
         self.handover.as_ref().map(|handover| handover.state)

@@ -2,7 +2,7 @@
 
 use crate::at::At;
 use axum::Json;
-use bruit::{Coverage, DeliveryReport, Filter};
+use bruit::{Coverage, DeliveryReport, Filter, Node};
 use bruit_api::bytes;
 use bruit_api::events::{NewEvent, SentEvent};
 use bruit_http::{Body, JsonResult, Problem, body_json};
@@ -25,7 +25,12 @@ pub(crate) async fn broadcast(At(node): At, body: Body) -> JsonResult<SentEvent>
             return Err(Problem::bad_request("`timeout_ms` requires `wait`"));
         }
         let id = node.event_to(group, &request.name, payload).await?;
-        return Ok(Json(SentEvent { name: request.name, id: id.to_string(), ..SentEvent::default() }));
+        return Ok(Json(SentEvent {
+            name: request.name,
+            id: id.to_string(),
+            warning: delay_warning(&node),
+            ..SentEvent::default()
+        }));
     };
     let share: Coverage = share.parse().map_err(|e| Problem::bad_request(format!("wait: {e}")))?;
     let timeout = request.timeout_ms.unwrap_or(DEFAULT_WAIT_MS);
@@ -42,5 +47,16 @@ pub(crate) async fn broadcast(At(node): At, body: Body) -> JsonResult<SentEvent>
         missing: Some(missing.map(|names| names.iter().map(ToString::to_string).collect())),
         took_ms: Some(took.as_millis() as u64),
         met: Some(met),
+        warning: None,
     }))
+}
+
+/// Explains why an event may not reach the cluster soon.
+fn delay_warning(node: &Node) -> Option<String> {
+    let status = node.lifecycle();
+    if status.is_listening() {
+        return None;
+    }
+    let wait = status.wait?;
+    Some(format!("the event stays in this agent's memory until the agent reaches its cluster: {wait} (see `bruit health`)"))
 }

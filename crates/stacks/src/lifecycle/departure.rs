@@ -1,6 +1,8 @@
-//! The steps of a graceful leave: hand the data over, record the leave in the history, and announce it.
+//! The steps of a graceful leave: hand the data and the events over, record the leave in the history, and announce it.
 //!
 //! Once started, a leave runs to its end without its caller.
+
+mod event_handover;
 
 use super::{Phase, STORE_TIMEOUT};
 use crate::Full;
@@ -8,6 +10,7 @@ use crate::core::CoreWiring;
 use bruit_history::{self as history, EntryId, Operation};
 use bruit_kv::{HandoverState, Kv};
 use bruit_proto::{Context, Duration, Peers, Time, mutant};
+use event_handover::EventHandover;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -26,7 +29,7 @@ const MAX_PENDING_JOINS: usize = 1024;
 /// A request to leave the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Departure {
-    /// How long other replicas may take to store the node's data, or `None` to leave without a handover.
+    /// How long other nodes may take to confirm the node's data and events, or `None` to leave without a handover.
     pub handover: Option<Duration>,
     /// Whether the node stays in the cluster if the handover fails. Otherwise it leaves all the same.
     pub stays_on_failure: bool,
@@ -34,11 +37,27 @@ pub struct Departure {
     pub requester: Arc<str>,
 }
 
+/// What no other node has confirmed in the last handover.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Unconfirmed {
+    pub(super) data: bool,
+    pub(super) events: bool,
+}
+
+impl Unconfirmed {
+    pub(super) fn any(self) -> bool {
+        self.data || self.events
+    }
+}
+
 #[derive(Debug, Default)]
 enum Step {
     #[default]
     None,
-    HandingOver(Departure),
+    HandingOver {
+        request: Departure,
+        events: EventHandover,
+    },
     Recording {
         requester: Arc<str>,
         entry: Option<EntryId>,
@@ -60,7 +79,7 @@ enum Step {
 #[derive(Debug, Default)]
 pub(super) struct Departing {
     step: Step,
-    pub(super) handover_failed: bool,
+    pub(super) unconfirmed: Unconfirmed,
     /// The requesters of the joins that are not in the history yet. A node learns the history before it appends to it.
     pending_joins: VecDeque<Arc<str>>,
     next_append: Time,
@@ -71,7 +90,7 @@ impl Departing {
     pub(super) fn phase(&self) -> Option<Phase> {
         match self.step {
             Step::None => None,
-            Step::HandingOver(_) => Some(Phase::HandingOver),
+            Step::HandingOver { .. } => Some(Phase::HandingOver),
             Step::Recording { .. } | Step::Recorded | Step::Announcing { .. } | Step::Storing { .. } => Some(Phase::Leaving),
             Step::Left => Some(Phase::Left),
         }
@@ -87,17 +106,18 @@ impl Departing {
     pub(super) fn start(&mut self, full: &mut Full, cx: &mut Context<'_, Full>, request: Departure) {
         match (&mut self.step, request.handover) {
             (Step::None, Some(timeout)) => {
-                self.handover_failed = false;
-                self.step = Step::HandingOver(request);
+                self.unconfirmed = Unconfirmed::default();
+                self.step = Step::HandingOver { request, events: EventHandover::until(cx.now + timeout) };
                 full.hand_over_kv(cx, timeout);
             }
-            (Step::HandingOver(running), Some(_)) => running.stays_on_failure &= request.stays_on_failure,
+            (Step::HandingOver { request: running, .. }, Some(_)) => running.stays_on_failure &= request.stays_on_failure,
             (Step::None, None) => {
-                self.handover_failed = false;
+                self.unconfirmed = Unconfirmed::default();
                 self.begin_recording(cx.now, request.requester);
             }
-            (Step::HandingOver(_), None) => {
-                self.handover_failed = true;
+            (Step::HandingOver { events, .. }, None) => {
+                self.unconfirmed =
+                    Unconfirmed { data: data_handover(full) != HandoverState::Complete, events: !events.is_complete(full) };
                 self.begin_recording(cx.now, request.requester);
             }
             _ => {}
@@ -140,26 +160,14 @@ impl Departing {
 
     /// Takes the steps that are due. Returns the next deadline.
     pub(super) fn advance(&mut self, full: &mut Full, cx: &mut Context<'_, Full>) -> Option<Time> {
-        if let Step::HandingOver(request) = &self.step {
-            match full.kv().and_then(Kv::handover) {
-                Some(HandoverState::Running) => {}
-                state => {
-                    self.handover_failed = state == Some(HandoverState::Failed) && !mutant("failed handover reported as success");
-                    if self.handover_failed && request.stays_on_failure {
-                        self.step = Step::None;
-                    } else {
-                        self.begin_recording(cx.now, Arc::clone(&request.requester));
-                    }
-                }
-            }
-        }
+        let next_request = self.advance_handover(full, cx);
         let next_append = self.append_pending(full, cx);
         let is_recorded = match self.step {
             // The history is not replicated under partial membership.
             Step::Recording { deadline, .. } => cx.now >= deadline || full.swim().is_partial(),
             Step::Recorded => true,
             // Membership has begun to leave by itself, or has lost the node's name.
-            Step::None | Step::HandingOver(_) => full.swim().is_leaving(),
+            Step::None | Step::HandingOver { .. } => full.swim().is_leaving(),
             Step::Announcing { .. } | Step::Storing { .. } | Step::Left => false,
         };
         if is_recorded {
@@ -182,8 +190,33 @@ impl Departing {
                 None
             }
             Step::Recording { deadline, .. } | Step::Announcing { deadline } => super::earliest(Some(deadline), next_append),
-            _ => next_append,
+            _ => super::earliest(next_request, next_append),
         }
+    }
+
+    /// Ends a handover once both of its parts have an outcome. Returns the next deadline for events; the store has its own timer.
+    fn advance_handover(&mut self, full: &mut Full, cx: &mut Context<'_, Full>) -> Option<Time> {
+        let Step::HandingOver { request, events } = &mut self.step else { return None };
+        let event_state = events.advance(full, cx);
+        if event_state == HandoverState::Running {
+            return Some(events.next_deadline());
+        }
+        let data_state = data_handover(full);
+        if data_state == HandoverState::Running {
+            return None;
+        }
+        self.unconfirmed = Unconfirmed {
+            data: data_state == HandoverState::Failed && !mutant("failed handover reported as success"),
+            events: event_state == HandoverState::Failed,
+        };
+        if self.unconfirmed.any() && request.stays_on_failure {
+            self.step = Step::None;
+            full.in_kv(cx, Kv::cancel_handover);
+        } else {
+            let requester = Arc::clone(&request.requester);
+            self.begin_recording(cx.now, requester);
+        }
+        None
     }
 
     /// Appends the pending joins, and then the leave. Returns when to try again.
@@ -225,4 +258,9 @@ impl Departing {
         }
         Ok(())
     }
+}
+
+/// Returns the state of the store's handover. A node without the store has no data to hand over.
+fn data_handover(full: &Full) -> HandoverState {
+    full.kv().and_then(Kv::handover).unwrap_or(HandoverState::Complete)
 }

@@ -48,6 +48,10 @@ impl Host<Full> for LifecycleHost {
             let link = lifecycle.advance(cx, swim, has_overlay);
             lifecycle.arm(cx, earliest(link, departure));
         });
+        let is_new = !full.lifecycle().link.knows_cluster();
+        if full.events().is_searching() != is_new {
+            full.in_events(cx, |events, cx| events.set_searching(cx, is_new));
+        }
         let link = &full.lifecycle().link;
         let phase = self.departing.phase().unwrap_or(link.phase());
         let leave_unconfirmed = phase == Phase::Left && full.swim().is_leave_unconfirmed();
@@ -55,7 +59,9 @@ impl Host<Full> for LifecycleHost {
             phase,
             wait: link.search().map(|search| search.wait),
             has_found_cluster: link.has_found_cluster(),
-            handover_failed: self.departing.handover_failed,
+            handover_failed: self.departing.unconfirmed.any(),
+            data_unconfirmed: self.departing.unconfirmed.data,
+            events_unconfirmed: self.departing.unconfirmed.events,
             leave_unconfirmed,
         };
         if std::mem::replace(&mut full.lifecycle_mut().status, status) != status {

@@ -14,7 +14,7 @@ pub enum Phase {
     Member,
     /// The node belongs to a cluster, but no other member confirms its view. It may be the one that has failed.
     CutOff,
-    /// The node waits for other replicas to store its data before it leaves.
+    /// The node waits for other nodes to confirm its data and events before it leaves.
     HandingOver,
     /// The node is recording and announcing its leave.
     Leaving,
@@ -101,8 +101,14 @@ pub struct Status {
     pub wait: Option<Wait>,
     /// Whether this process has found its cluster. A node that is cut off right after a restart has not.
     pub has_found_cluster: bool,
-    /// Whether no other replica confirmed the node's data in its last attempt to leave.
+    /// Whether the handover failed in the node's last attempt to leave. The next two fields give the cause.
     pub handover_failed: bool,
+    /// Whether no other replica confirmed the node's key-value data in that attempt.
+    #[cfg_attr(feature = "serde", serde(default))]
+    pub data_unconfirmed: bool,
+    /// Whether the node had an event that no other node confirmed in that attempt.
+    #[cfg_attr(feature = "serde", serde(default))]
+    pub events_unconfirmed: bool,
     /// Whether the node has left without an acknowledgement from any member. They may then list it as dead instead.
     pub leave_unconfirmed: bool,
 }
@@ -122,6 +128,8 @@ impl Default for Status {
             wait: Some(Wait::Listening),
             has_found_cluster: false,
             handover_failed: false,
+            data_unconfirmed: false,
+            events_unconfirmed: false,
             leave_unconfirmed: false,
         }
     }

@@ -1,5 +1,6 @@
 //! Integration tests of `bruit-stacks`.
 
+mod agent_world;
 mod arrival;
 mod beside;
 mod blocked_udp;
@@ -8,6 +9,7 @@ mod cluster;
 mod core;
 mod custom_protocol;
 mod event_load;
+mod event_phases;
 mod full;
 mod join_traffic;
 mod kv_identity;
@@ -21,4 +23,5 @@ mod removal;
 mod service_world;
 mod shared_keys;
 mod state;
+mod suspend;
 mod wide_area;

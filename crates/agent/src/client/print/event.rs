@@ -7,6 +7,12 @@ use std::collections::BTreeMap;
 /// The maximum number of missing members that are listed by name. The rest are counted.
 const MAX_MISSING: usize = 20;
 
+pub(super) fn sent(SentEvent { name, warning, .. }: &SentEvent) {
+    let Some(warning) = warning else { return println!("sent event {name}") };
+    println!("queued event {name}");
+    eprintln!("bruit: warning: {}", sanitize(warning));
+}
+
 pub(super) fn coverage(event: &SentEvent) {
     println!("{}", coverage_line(event));
 }

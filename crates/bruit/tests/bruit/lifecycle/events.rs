@@ -1,7 +1,7 @@
-//! Events that are delivered while a node leaves.
+//! The events of a node that leaves.
 
 use bruit::testkit::{Network, for_each_seed};
-use bruit::{Event, Node};
+use bruit::{CallError, Event, Node};
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -36,5 +36,31 @@ fn subscribers_get_every_event_that_is_delivered_before_a_leave_ends() {
         }
         assert!(sent > 0);
         assert_eq!(delivered, sent);
+    });
+}
+
+#[test]
+fn leave_fails_until_an_event_has_reached_the_cluster() {
+    for_each_seed(0..4, async |network| {
+        // The name of the seed resolves, but no node runs there.
+        _ = network.host("a");
+        let b = start(&network, "b").await;
+        let id = b.event("deploy", "v1").await.unwrap();
+        assert_eq!(b.try_leave(SETTLE).await, Err(CallError::EventsNotHandedOver { timeout: SETTLE }));
+        let a = start(&network, "a").await;
+        b.try_leave(6 * SETTLE).await.unwrap();
+        assert!(a.recent_events().await.unwrap().events.iter().any(|stored| stored.event.stamp.id == id));
+    });
+}
+
+#[test]
+fn unconditional_leave_reports_a_lost_event() {
+    for_each_seed(0..1, async |network| {
+        // The name of the seed resolves, but no node runs there.
+        _ = network.host("a");
+        let b = start(&network, "b").await;
+        b.event("deploy", "v1").await.unwrap();
+        assert!(b.leave().await.is_err());
+        assert!(!b.is_running() && b.lifecycle().events_unconfirmed);
     });
 }

@@ -8,7 +8,7 @@ use axum::http::StatusCode;
 use axum::routing;
 use axum::{Extension, Json};
 use bruit::proto::Time;
-use bruit::stacks::lifecycle::Departure;
+use bruit::stacks::lifecycle::{self, Departure};
 use bruit::{CallError, Node, Status, Stopped};
 use bruit_api::membership::{
     ForceLeave, ForceLeaveUnlisted, ForcedLeave, Join, Joined, Leave, Left, Member, MemberQuery, MemberStatus, MembersQuery, Rtt,
@@ -76,7 +76,7 @@ async fn join(State(agent): State<Arc<Agent>>, Extension(caller): Extension<Call
     Ok(Json(Joined { joined: true, live }))
 }
 
-/// Leaves the cluster, then responds. An agent that cannot hand its data over keeps running, unless the leave is forced.
+/// Leaves the cluster, then responds. An agent that cannot complete its handover keeps running, unless the leave is forced.
 async fn leave(
     State(agent): State<Arc<Agent>>,
     Extension(caller): Extension<Caller>,
@@ -105,22 +105,38 @@ async fn leave(
         && status.handover_failed
         && !force
     {
-        let error = CallError::NotHandedOver { timeout };
-        let remedy = match status.phase.is_departing() {
-            true => "The agent leaves all the same, because of a signal or another request",
-            false => {
-                "The agent keeps running: retry when another replica of its database is reachable (see `bruit health`), raise \
-                 leave_within, or use --force"
-            }
-        };
-        let mut sentences = vec![format!("{error}. {remedy}")];
-        sentences.extend(crate::features::kv::handover_obstacles(&agent.node).await);
+        let mut sentences = vec![describe_failed_handover(status, timeout)];
+        if status.data_unconfirmed {
+            sentences.extend(crate::features::kv::handover_obstacles(&agent.node).await);
+        }
         return Err(Problem::new(StatusCode::GATEWAY_TIMEOUT, ProblemCode::NotSafe, sentences.join(". ")));
     }
     let mut phase = agent.phase.subscribe();
     let _ = phase.wait_for(|phase| *phase == Phase::Gone).await;
     let warning = agent.node.lifecycle().leave_unconfirmed.then(|| crate::LEAVE_UNCONFIRMED.into());
     Ok(Json(Left { left: true, warning }))
+}
+
+/// Names what was not handed over, and the way out.
+fn describe_failed_handover(status: lifecycle::Status, timeout: Duration) -> String {
+    let mut errors = Vec::new();
+    if status.data_unconfirmed {
+        errors.push(CallError::NotHandedOver { timeout }.to_string());
+    }
+    if status.events_unconfirmed {
+        errors.push(CallError::EventsNotHandedOver { timeout }.to_string());
+    }
+    let remedy = if status.phase.is_departing() {
+        "The agent leaves all the same, because of a signal or another request".into()
+    } else if status.data_unconfirmed {
+        "The agent keeps running: retry when another replica of its database is reachable (see `bruit health`), raise \
+         leave_within, or use --force"
+            .into()
+    } else {
+        let cause = status.wait.map_or("its seeds or members do not answer".into(), |wait| wait.to_string());
+        format!("The agent keeps running, but {cause}: retry when it reaches a member (see `bruit health`), or use --force")
+    };
+    format!("{}. {remedy}", errors.join("; "))
 }
 
 /// The timeout of each ping that checks whether the target of a force-leave is still alive.

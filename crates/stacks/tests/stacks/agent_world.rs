@@ -1,0 +1,55 @@
+//! Simulated clusters of encrypted agents with a key-value store, whose seed is node 0.
+#![cfg(feature = "state")]
+
+use crate::cluster::SECOND;
+use crate::cluster::world::Hosts;
+use crate::service_world::start;
+use bruit_proto::Duration;
+use bruit_sim::World;
+use bruit_stacks::events::Filter;
+use bruit_stacks::kv::{self, Mutation};
+use bruit_stacks::{Event, Full, FullEvent, lifecycle};
+
+/// The size of the event window, which a test can overflow quickly.
+pub(crate) const WINDOW: usize = 64;
+
+/// Returns an idle cluster of `members` nodes, and two more hosts without a process.
+pub(crate) fn cluster(members: u32, seed: u64) -> World<Full> {
+    let mut world = Hosts::encrypted(members + 2, seed).build(|mut process| {
+        process.config.events.window = WINDOW;
+        let mut config = lifecycle::Config::default();
+        config.has_seeds = process.index != 0;
+        config.may_be_seed = true;
+        process.stateful().with_lifecycle(config, Box::new(drop)).with_kv(process.kv(kv::Config::default()), Box::new(drop))
+    });
+    for i in 0..members {
+        start(&mut world, i);
+    }
+    world.run(15 * SECOND);
+    world
+}
+
+pub(crate) fn send(world: &mut World<Full>, i: u32, name: &str) {
+    world.command(i, |full, cx| full.event(cx, name, b"", Filter::all())).unwrap();
+}
+
+/// Returns the nodes that have delivered an event of this name since the last call, in ascending order.
+pub(crate) fn receivers(world: &mut World<Full>, name: &str) -> Vec<u32> {
+    let is_delivery = |event: &FullEvent| matches!(event, FullEvent::Core(Event::Delivered(event)) if &*event.name == name);
+    let mut nodes: Vec<u32> = world.take_events().iter().filter(|one| is_delivery(&one.event)).map(|one| one.node).collect();
+    nodes.sort_unstable();
+    nodes
+}
+
+pub(crate) fn put(world: &mut World<Full>, i: u32, key: &str, ttl: Option<Duration>) {
+    write(world, i, Mutation { key: key.into(), value: Some(vec![7]), ttl, only_if: None });
+}
+
+pub(crate) fn delete(world: &mut World<Full>, i: u32, key: &str) {
+    write(world, i, Mutation { key: key.into(), value: None, ttl: None, only_if: None });
+}
+
+fn write(world: &mut World<Full>, i: u32, mutation: Mutation) {
+    world.command(i, |full, cx| full.write(cx, &[mutation], None)).unwrap().unwrap();
+    world.run(SECOND);
+}
