@@ -12,6 +12,7 @@ use crate::port_watch::PortWatch;
 use crate::probe::PingRelays;
 use crate::reachability::Reachability;
 use crate::record_check::RecordChecks;
+use crate::survey::Survey;
 use crate::suspicion::Suspicions;
 use crate::sync::SyncSessions;
 use crate::tcp_fallback::TcpFallback;
@@ -21,6 +22,7 @@ use bruit_kit::Lamport;
 pub(crate) struct ActiveState {
     pub(crate) broadcasts: BroadcastQueue,
     pub(crate) suspicions: Suspicions,
+    pub(crate) survey: Option<Box<Survey>>,
     pub(crate) port_watch: PortWatch,
     pub(crate) pause_checks: PauseChecks,
     pub(crate) sync: SyncSessions,
@@ -43,6 +45,7 @@ pub(crate) struct ActiveState {
 bruit_kit::idle!(ActiveState {
     broadcasts: BroadcastQueue::FRESH,
     suspicions: Suspicions::FRESH,
+    survey: None,
     port_watch: PortWatch::FRESH,
     pause_checks: PauseChecks::FRESH,
     sync: SyncSessions::FRESH,

@@ -12,6 +12,8 @@
 //! | probe order | shared by all nodes | independent on each node |
 //! | direct ping after its timeout | repeated twice, alongside the indirect pings | not repeated |
 //! | a probe fails | once all helpers have nacked and the stream has failed | at the end of its period |
+//! | a probe fails with a nack | shows that the node is not isolated | counts towards isolation |
+//! | most helpers are silent too | starts a survey of all members | only raises the local health score |
 //! | slow round trips | lengthen all timeouts and intervals | have no effect |
 //! | last call before a suspicion expires | two pings that carry the suspicion; at most 8 per period | none |
 //! | a port that was open refuses connections | ends the suspicion early if no member reaches the suspect | has no effect |
@@ -25,7 +27,7 @@
 //! | accusation of a member that left | answered with its tombstone | no special handling |
 
 use crate::{Config, Dialect, Status, Swim};
-use bruit_proto::{Duration, PeerId};
+use bruit_proto::{Duration, PeerId, mutant};
 
 /// memberlist's `PushPullInterval` on a LAN: 30 s.
 const PUSH_PULL: Duration = Duration::from_secs(30);
@@ -62,6 +64,11 @@ impl Swim {
             return me;
         }
         if by == me { from.unwrap_or(by) } else { by }
+    }
+
+    /// Returns whether a node distinguishes the failure of most members from its own isolation.
+    pub(crate) fn detects_mass_failures(&self) -> bool {
+        self.native() && !mutant("survivors probe one member at a time")
     }
 
     /// Returns whether timeouts adapt to measured round trips.

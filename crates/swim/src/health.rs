@@ -27,6 +27,11 @@ impl Health {
         self.score = self.score.saturating_sub(1);
     }
 
+    /// Clears the score once the missed answers have proved to be the fault of other members.
+    pub(crate) fn reset(&mut self) {
+        self.score = 0;
+    }
+
     /// Multiplies an interval by the score plus one (Lifeguard's LHA-Probe).
     pub(crate) fn scale(&self, span: Duration) -> Duration {
         span * u32::from(self.score + 1)

@@ -14,6 +14,8 @@
 //! * **Early detection of killed processes.** A suspicion ends early if a port that was open refuses connections and no member
 //!   reaches the suspect (`port_watch`).
 //! * **Tolerance of pauses.** A member whose host accepts connections stays suspect for longer (`pause_check`).
+//! * **Detection of mass failures.** A node whose helpers are silent too searches for other survivors, and checks the remaining
+//!   members through them in parallel (`survey`).
 //! * **Direct refutation.** A suspect replies directly to its accuser. A member that is listed as dead or left and still sends
 //!   pings receives its own tombstone, so that it can refute it.
 //! * **Automatic partition healing**, however long the partition lasted. Dead members are pinged in turn every two periods
@@ -27,7 +29,7 @@
 //! |---|---|
 //! | `members`, `member` | the member table, and the precedence of statuses |
 //! | `updates`, `broadcast_queue` | applying and disseminating membership updates |
-//! | `probe`, `suspicion`, `port_watch`, `pause_check`, `suspicion_log` | failure detection, and the evidence behind each suspicion |
+//! | `probe`, `survey`, `suspicion`, `port_watch`, `pause_check`, `suspicion_log` | failure detection, and the evidence behind each suspicion |
 //! | `verdict` | checking the deaths that other members declare |
 //! | `sync`, `join`, `admission` | stream sessions: delta sync and both sides of a join |
 //! | `leave` | graceful and forced leave |
@@ -65,6 +67,7 @@ mod port_watch;
 mod probe;
 mod reachability;
 mod record_check;
+mod survey;
 mod suspicion;
 mod suspicion_log;
 mod sync;
@@ -107,7 +110,8 @@ pub enum Timer {
     Indirect,
     /// The next protocol period begins.
     Probe,
-    /// A ping relayed for another member has timed out, so a nack is due.
+    /// A ping relayed for another member has timed out, so a nack is due, or the parallel probes after a mass failure are due
+    /// for their next step.
     Relay,
     /// A suspicion is due for a last call or has expired, or the confirmation of a refused connection is due for its next step.
     Suspicion,
@@ -399,6 +403,9 @@ impl Protocol for Swim {
         }
         if from.path.stream().is_none() {
             self.observe(reachability::Reachability::on_datagram);
+            if let Some(peer) = from.peer {
+                self.note_survivor(cx, peer);
+            }
         }
         if self.is_partial() {
             return self.on_partial_message(cx, from, message);
@@ -430,7 +437,10 @@ impl Protocol for Swim {
             Timer::News => self.send_broadcasts(cx),
             Timer::Indirect => self.ask_helpers(cx),
             Timer::Probe => self.begin_period(cx),
-            Timer::Relay => self.nack_relays(cx),
+            Timer::Relay => {
+                self.advance_survey(cx);
+                self.nack_relays(cx);
+            }
             Timer::Suspicion => self.end_suspicions(cx),
             Timer::Join => self.on_join_timer(cx),
             Timer::Admission => self.admit_waiting(cx),
@@ -443,6 +453,7 @@ impl Protocol for Swim {
 
     fn on_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, event: StreamEvent) {
         self.probe_stream(cx, stream, event);
+        self.survey_stream(cx.now, stream, event);
         self.port_stream(cx, stream, event);
         self.pause_stream(cx, stream, event);
         self.join_stream(cx, stream, event);

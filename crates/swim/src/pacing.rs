@@ -25,7 +25,7 @@ const MAX_OVERDUE: usize = 8;
 /// An estimate is dropped after this many configured periods without a sample.
 const SAMPLE_LIFETIME: u32 = 60;
 /// The maximum number of last calls per period. Every node pings every suspect, so without a limit a partition would cause
-/// n^2 pings at once.
+/// n^2 pings at once. The suspects of a survey do not count, because its own rate limits them.
 const MAX_LAST_CALLS: u32 = 8;
 /// The maximum number of pings per period that check other members' verdicts. They are needed only when a partition heals.
 const MAX_VERDICT_CHECKS: u32 = 32;
@@ -99,6 +99,12 @@ impl Swim {
     /// Returns the time that the slowdown adds to a configured duration. Zero on a healthy network.
     pub(crate) fn excess(&self, span: Duration) -> Duration {
         self.paced(span) - span
+    }
+
+    /// Returns whether the last round trip took more than a period, and was measured within the longest slowed period.
+    pub(crate) fn is_congested(&self, now: Time) -> bool {
+        let Pacing { samples, sampled, .. } = self.active.pacing;
+        samples[0] > self.config.probe_every && now.since(sampled.1) <= self.config.probe_every * MAX_SLOWDOWN / UNIT
     }
 
     /// Returns the current probe timeout. Far peers raise it to at most three quarters of a period.

@@ -27,8 +27,8 @@ const MAX_CONNECTIONS: usize = 32;
 /// The maximum number of attempts for one suspect, spread over one probe timeout. TCP itself would repeat a lost SYN too late. At
 /// 5 % loss, all attempts of one node fail for one suspect in 10,000.
 const ATTEMPTS: u32 = 4;
-/// With more suspects than this, each gets only one attempt. The likely cause is then a partition or congestion, which repeats
-/// would prolong.
+/// With more suspects than this, each gets only one attempt, unless most are paused. The likely cause is then a
+/// partition or congestion, which repeats would prolong.
 const MAX_SUSPECTS_FOR_REPEATS: usize = 2;
 
 /// What the local node knows about the host of a suspect.
@@ -84,7 +84,9 @@ impl Swim {
         let left = (suspicion.since + checks.tolerance).since(cx.now);
         let is_useful = suspicion.host == Host::Unknown && left > self.probe_timeout();
         let has_room = checks.connections.len() < MAX_CONNECTIONS && self.members.count() <= MAX_CLUSTER_SIZE;
-        let is_affordable = suspicion.pause_checks <= 1 || self.active.suspicions.count() <= MAX_SUSPECTS_FOR_REPEATS;
+        let is_affordable = suspicion.pause_checks <= 1
+            || self.active.suspicions.count() <= MAX_SUSPECTS_FOR_REPEATS
+            || self.active.suspicions.are_mostly_paused();
         if is_useful && has_room && is_affordable && self.admit_pause_check(cx.now) {
             let stream = cx.open(peer, Class::Ask, left);
             cx.label(stream, "check for a paused process");
@@ -115,6 +117,18 @@ impl Swim {
             self.active.pause_checks.connections.swap_remove(index);
         }
         self.schedule_suspicion_timer(cx);
+    }
+
+    /// Grants the tolerance to a suspect whose host has accepted the connection of a survey, which can find more paused members
+    /// than [`MAX_CONNECTIONS`].
+    pub(crate) fn tolerate_pause(&mut self, now: Time, peer: PeerId) {
+        let tolerance = self.active.pause_checks.tolerance;
+        if let Some(&Suspicion { host: Host::Unknown, since, .. }) = self.active.suspicions.get(peer)
+            && !tolerance.is_zero()
+        {
+            self.active.suspicions.set_host(peer, Host::Accepting(since + tolerance));
+            self.active.suspicions.log.accepted(peer, now);
+        }
     }
 
     /// Ends the tolerance for a suspect whose host now refuses connections. A host that has rebooted never closes the open one.

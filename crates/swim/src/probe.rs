@@ -1,7 +1,7 @@
 use crate::reachability::Reachability;
 use crate::suspicion_log::{ProbeAction, ProbeStep, step};
 use crate::user_ping::UserPing;
-use crate::{Event, Message, Order, Swim, Timer, earlier, pick_live};
+use crate::{Event, Message, Order, Swim, Timer, earlier};
 use bruit_kit::Permutation;
 use bruit_proto::{Class, CloseReason, Context, Duration, Origin, Path, PeerId, StreamEvent, StreamId, Time, Wall, mix, mutant};
 
@@ -19,7 +19,7 @@ pub(crate) struct Probe {
     period: u64,
     seq: u32,
     current: Option<ActiveProbe>,
-    /// The number of consecutive failed probes.
+    /// The number of consecutive probes that failed without a sign that the local network works.
     pub(crate) unanswered: u32,
 }
 
@@ -117,14 +117,23 @@ impl Swim {
         cx.set(Timer::Probe, wait);
     }
 
-    /// Abandons the probe and the relayed pings in flight. After a local pause, missing acks are no evidence of failure.
+    /// Abandons the probes and the relayed pings in flight. After a local pause, missing acks are no evidence of failure.
     pub(crate) fn restart_probing(&mut self, cx: &mut Context<'_, Self>) {
         self.drop_probe(cx);
+        self.cancel_survey(cx);
         if !self.active.ping_relays.relays.is_empty() {
             self.active.ping_relays.relays.clear();
         }
         cx.cancel(Timer::Relay);
         cx.set(Timer::Probe, self.config.probe_every);
+    }
+
+    /// Undoes the slowdown that dead helpers have caused, and abandons the probe in flight, whose helpers may be dead too.
+    pub(crate) fn restore_probe_rate(&mut self, cx: &mut Context<'_, Self>) {
+        self.health.reset();
+        self.active.reachability.got_response = true;
+        self.drop_probe(cx);
+        cx.set(Timer::Probe, self.probe_period());
     }
 
     /// Abandons a probe of `peer` after it restarted or was removed. The missing ack concerns only the previous process.
@@ -252,14 +261,14 @@ impl Swim {
             cx.set(Timer::Indirect, self.probe_timeout() / 2);
         }
         let deadline = self.reserve_indirect_phase(cx).max(self.probe_timeout());
+        let helpers = self.pick_helpers(cx.rng, target);
         let Some(current) = &mut self.probe.current else { return };
         self.active.counters.probes_indirect += 1;
-        let indirect = current.indirect.insert(Box::new(Indirect { seq, ..Indirect::default() }));
+        let indirect = current.indirect.insert(Box::new(Indirect { seq, helpers, ..Indirect::default() }));
         step(&mut indirect.steps, began, ProbeAction::Ping);
         if repeats_ping {
             step(&mut indirect.steps, cx.now, ProbeAction::Ping);
         }
-        indirect.helpers = pick_live(&self.members, cx.rng, self.config.helpers, |p| p == target);
         for helper in &indirect.helpers {
             cx.send(*helper, Message::PingReq { seq, target });
             step(&mut indirect.steps, cx.now, ProbeAction::Helper(*helper));
@@ -321,6 +330,14 @@ impl Swim {
         self.active.counters.probes_failed += 1;
         self.active.reachability.got_response = got_response;
         self.probe.unanswered += 1;
+        if self.detects_mass_failures() && helpers > 0 {
+            if !nacks.is_empty() {
+                self.end_isolation(cx);
+            }
+            if missed >= nacks.len() {
+                self.start_survey(cx);
+            }
+        }
         self.unwatch(target);
         let reason = match (helpers, nacks.len()) {
             (0, _) => "no answer",
@@ -372,6 +389,7 @@ impl Swim {
             }
         }
         self.on_confirmation_ack(seq);
+        self.on_survey_ack(cx, from, seq);
         if from.peer.is_some_and(|peer| self.complete_user_ping(cx, peer, seq)) {
             return;
         }
@@ -404,7 +422,7 @@ impl Swim {
         }
     }
 
-    /// Clears the isolation state after a probe was acknowledged, even if late.
+    /// Clears the isolation state after a peer has responded to a probe, even if late.
     pub(crate) fn end_isolation(&mut self, cx: &mut Context<'_, Self>) {
         self.probe.unanswered = 0;
         if self.active.isolation.isolated {
@@ -433,8 +451,8 @@ impl Swim {
         self.schedule_relay_timer(cx);
     }
 
-    fn schedule_relay_timer(&mut self, cx: &mut Context<'_, Self>) {
-        let next = self.active.ping_relays.relays.iter().fold(None, |next, r| earlier(next, Some(r.deadline)));
+    pub(crate) fn schedule_relay_timer(&mut self, cx: &mut Context<'_, Self>) {
+        let next = self.active.ping_relays.relays.iter().fold(self.survey_deadline(), |next, r| earlier(next, Some(r.deadline)));
         match next {
             Some(at) => cx.set(Timer::Relay, at.since(cx.now)),
             None => cx.cancel(Timer::Relay),
@@ -457,6 +475,7 @@ impl Swim {
     pub(crate) fn on_nack(&mut self, cx: &mut Context<'_, Self>, from: Origin, seq: u32) {
         let Some(helper) = from.peer else { return };
         self.on_confirmation_nack(cx, helper, seq);
+        self.on_survey_nack(cx.now, helper, seq);
         let indirect = self.probe.current.as_mut().and_then(|current| current.indirect.as_mut());
         let Some(indirect) = indirect.filter(|indirect| indirect.seq == seq) else { return };
         if indirect.helpers.contains(&helper) && !indirect.nacks.contains(&helper) {

@@ -28,6 +28,8 @@ pub(crate) struct Suspicion {
     pub(crate) host: Host,
     /// The number of times that a check for a pause has been due.
     pub(crate) pause_checks: u32,
+    /// Whether a local survey has found the member silent. The survey's rate then limits the last calls.
+    pub(crate) is_surveyed: bool,
 }
 
 /// The number of last calls: direct pings sent one probe timeout, and half a probe timeout, before a suspicion expires.
@@ -43,6 +45,15 @@ impl Suspicions {
 
     pub(crate) fn get(&self, peer: PeerId) -> Option<&Suspicion> {
         self.by_peer.get(&peer)
+    }
+
+    /// Returns whether the hosts of at least half of the suspects have accepted a connection.
+    pub(crate) fn are_mostly_paused(&self) -> bool {
+        2 * self.by_peer.values().filter(|suspicion| matches!(suspicion.host, Host::Accepting(_))).count() >= self.count()
+    }
+
+    pub(crate) fn has_surveyed(&self) -> bool {
+        self.by_peer.values().any(|suspicion| suspicion.is_surveyed)
     }
 
     pub(crate) fn note_ping(&mut self, peer: PeerId, now: Time) {
@@ -151,10 +162,49 @@ impl Swim {
         accusers: &[PeerId],
         from: Option<PeerId>,
     ) {
-        let Some(held) = self.members.get(peer) else { return };
+        if !self.ensure_suspicion(cx, peer, incarnation, accusers[0], from) {
+            return;
+        }
+        if self.add_accusers(cx.now, peer, accusers) {
+            self.schedule_suspicion_timer(cx);
+            let update = self.active.suspicions.as_update(peer).expect("accusers were just added to this suspicion");
+            self.broadcast(cx, update, from);
+        } else {
+            self.on_duplicate_update(peer);
+        }
+    }
+
+    /// Like [`accuse`](Swim::accuse), but neither gossips nor sets the timer. Returns whether `peer` is suspect at `incarnation`.
+    pub(crate) fn suspect_after_survey(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        peer: PeerId,
+        incarnation: u64,
+        accusers: &[PeerId],
+    ) -> bool {
+        if !self.ensure_suspicion(cx, peer, incarnation, self.id(), None) {
+            return false;
+        }
+        self.add_accusers(cx.now, peer, accusers);
+        if let Some(suspicion) = self.active.suspicions.by_peer.get_mut(&peer) {
+            suspicion.is_surveyed = true;
+        }
+        true
+    }
+
+    /// Starts a suspicion of `peer` at `incarnation`, unless there is one. Returns `false` if the accusation is outdated.
+    fn ensure_suspicion(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        peer: PeerId,
+        incarnation: u64,
+        by: PeerId,
+        from: Option<PeerId>,
+    ) -> bool {
+        let Some(held) = self.members.get(peer) else { return false };
         let begins = supersedes((incarnation, Status::Suspect), (held.incarnation, held.status));
         if !begins && (held.status, held.incarnation) != (Status::Suspect, incarnation) {
-            return;
+            return false;
         }
         if begins {
             // A dead or left member that is suspected at a higher incarnation has returned, although an accuser cannot reach it.
@@ -178,20 +228,15 @@ impl Swim {
                 last_calls: 0,
                 host: Host::Unknown,
                 pause_checks: 0,
+                is_surveyed: false,
             };
             self.active.suspicions.by_peer.insert(peer, suspicion);
             self.active.suspicions.log.open(peer, incarnation, cx.now, from, self.health.score());
             self.active.counters.suspicions += 1;
-            cx.notify(Event::Suspected { peer, by: accusers[0] });
+            cx.notify(Event::Suspected { peer, by });
             self.check_port(cx, peer, incarnation);
         }
-        if self.add_accusers(cx.now, peer, accusers) {
-            self.schedule_suspicion_timer(cx);
-            let update = self.active.suspicions.as_update(peer).expect("accusers were just added to this suspicion");
-            self.broadcast(cx, update, from);
-        } else {
-            self.on_duplicate_update(peer);
-        }
+        true
     }
 
     /// Adds the new accusers, ignoring the suspect itself. Returns whether any was added.
@@ -256,8 +301,9 @@ impl Swim {
         for peer in due {
             let suspicion = &self.active.suspicions.by_peer[&peer];
             if self.has_last_call() && suspicion.last_calls < LAST_CALLS && self.ends_at(suspicion) > cx.now {
-                self.active.suspicions.by_peer.get_mut(&peer).expect("a due suspicion exists").last_calls += 1;
-                if self.admit_last_call(cx.now) {
+                let suspicion = self.active.suspicions.by_peer.get_mut(&peer).expect("a due suspicion exists");
+                suspicion.last_calls += 1;
+                if suspicion.is_surveyed || self.admit_last_call(cx.now) {
                     self.last_call(cx, peer);
                 }
             } else {

@@ -7,6 +7,7 @@ mod healing;
 mod isolation;
 mod join;
 mod leave;
+mod mass_failure;
 mod missing;
 mod papers;
 mod persistence;
