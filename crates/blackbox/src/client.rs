@@ -152,6 +152,11 @@ impl Client {
         command(&self.bruit).env("BRUIT_AGENT", socket).args(args).stdout(log.try_clone()?).stderr(log).spawn()
     }
 
+    /// Runs a CLI command against a node, and returns whether it exited with 0.
+    pub(crate) fn succeeds(&self, node: Node, args: &[&str], timeout: Duration) -> bool {
+        self.cli(node, args, timeout).is_some_and(|output| output.code == 0)
+    }
+
     /// Runs a CLI command against a node. Returns `None` if it timed out or was ended by a signal.
     pub(crate) fn cli(&self, node: Node, args: &[&str], timeout: Duration) -> Option<CliOutput> {
         let mut cli = command(&self.bruit);

@@ -41,7 +41,7 @@ impl Cluster {
         Ok(cluster)
     }
 
-    pub(crate) fn start(&mut self, node: Node, seeds: NodeSet) -> Result<()> {
+    pub(crate) fn start(&mut self, node: Node, name: &str, seeds: NodeSet) -> Result<()> {
         let endpoint = |node| format!("{}:{PORT}", network::address(node));
         let mut agent = network::command_at(node, "env");
         if self.layout.skewed.contains(node) {
@@ -51,7 +51,7 @@ impl Cluster {
         }
         // nsenter and env replace themselves with the agent, so signals to the child reach it.
         agent.env("XDG_RUNTIME_DIR", ROOT).arg(&self.bruit);
-        agent.args(["agent", "--node", &node.to_string(), "--bind", &endpoint(node), "--leave-within", "5s"]);
+        agent.args(["agent", "--node", name, "--bind", &endpoint(node), "--leave-within", "5s"]);
         agent.args(seeds.iter().flat_map(|seed| ["--join".into(), endpoint(seed)]));
         if self.layout.encrypted {
             agent.arg("--key-file").arg(key_file());
@@ -69,6 +69,13 @@ impl Cluster {
         let child = agent.stdout(log.try_clone()?).stderr(log).spawn().with_context(|| format!("cannot start {node}"))?;
         self.agents.insert(node, child);
         Ok(())
+    }
+
+    /// Leads the clients of a node whose agent has left to the control socket of the agent `name`.
+    pub(crate) fn redirect_clients(&self, node: Node, name: &str) -> Result<()> {
+        let link = node_file(node, "link");
+        std::os::unix::fs::symlink(format!("{name}.sock"), &link)?;
+        Ok(fs::rename(link, control_socket(node))?)
     }
 
     pub(crate) fn signal(&self, node: Node, signal: Signal) -> Result<()> {

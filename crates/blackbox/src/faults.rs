@@ -49,6 +49,8 @@ pub(crate) enum Fault {
         node: Node,
         seeds: NodeSet,
     },
+    /// Gives a stopped agent without data a new name. It keeps its address.
+    Rename(Node),
     /// Starts a stopped agent. Unless its seeds were set, they are all other nodes.
     Start(Node),
     Pause(Node),
@@ -108,6 +110,7 @@ impl Fault {
             Fault::BlockTcp(_) => "blocked TCP",
             Fault::Throttle { .. } => "slow link",
             Fault::Wipe(_) => "wipe",
+            Fault::Rename(_) => "new name",
             Fault::Restore(_) => "restore",
             Fault::Corrupt(_) => "corruption",
             Fault::PowerCut(_) => "power cut",
@@ -166,10 +169,10 @@ impl<'a> Nemesis<'a> {
         let nodes = self.cx.layout.nodes;
         for node in nodes.iter() {
             if node == Node(0) && !simultaneous {
-                self.cluster.start(node, NodeSet::EMPTY)?;
+                self.cluster.start(node, &self.cx.name(node), NodeSet::EMPTY)?;
                 self.poll_ready(node)?;
             } else {
-                self.cluster.start(node, nodes.without(node))?;
+                self.cluster.start(node, &self.cx.name(node), nodes.without(node))?;
             }
         }
         nodes.iter().try_for_each(|node| self.poll_ready(node))
@@ -204,6 +207,8 @@ impl<'a> Nemesis<'a> {
             Step::Inject(fault) => self.inject(fault)?,
             Step::WipeIfHandedOver(node) if self.handed_over.contains(node) => self.inject(Fault::Wipe(node))?,
             Step::WipeIfHandedOver(_) => {}
+            Step::Retire(node) => self.retire(node)?,
+            Step::RunWait(node) => self.run_wait(node)?,
             Step::Wait(duration) => {
                 let target = self.cx.operations() + MIN_OPERATIONS;
                 thread::sleep(duration);
@@ -261,7 +266,7 @@ impl<'a> Nemesis<'a> {
                 }
             }
             Fault::Leave(node) => {
-                if self.cx.client.cli(node, &["leave"], DEADLINE).is_some_and(|output| output.code == 0) {
+                if self.cx.client.succeeds(node, &["leave"], DEADLINE) {
                     self.await_exit(node)?;
                     self.handed_over = self.handed_over.with(node);
                 } else {
@@ -269,7 +274,7 @@ impl<'a> Nemesis<'a> {
                 }
             }
             Fault::ForceLeave { at, node, prune } => {
-                let name = node.to_string();
+                let name = self.cx.name(node);
                 let args: Vec<&str> = ["force-leave", &name].into_iter().chain(prune.then_some("--prune")).collect();
                 let code = self.cx.client.cli(at, &args, DEADLINE).map(|output| output.code);
                 if code != Some(0) {
@@ -278,8 +283,13 @@ impl<'a> Nemesis<'a> {
             }
             Fault::SetSeeds { node, seeds } => _ = self.next_seeds.insert(node, seeds),
             Fault::Start(node) => {
-                cluster.start(node, self.next_seeds.remove(&node).unwrap_or(self.cx.layout.nodes.without(node)))?;
+                let seeds = self.next_seeds.remove(&node).unwrap_or(self.cx.layout.nodes.without(node));
+                cluster.start(node, &self.cx.name(node), seeds)?;
                 (self.starting, self.handed_over) = (self.starting.with(node), self.handed_over.without(node));
+            }
+            Fault::Rename(node) => {
+                self.cx.rename(node);
+                cluster.redirect_clients(node, &self.cx.name(node))?;
             }
             Fault::Pause(node) => cluster.signal(node, Signal::STOP)?,
             Fault::Resume(node) => cluster.signal(node, Signal::CONT)?,
@@ -299,6 +309,11 @@ impl<'a> Nemesis<'a> {
             Fault::FreeDisk(node) => cluster.disk(node).free()?,
             Fault::StepClock { node, seconds } => cluster.set_clock(node, seconds)?,
         }
+        self.record_fault(start, fault);
+        Ok(())
+    }
+
+    fn record_fault(&self, start: Duration, fault: Fault) {
         self.cx.history.record(start, Event::Cluster(ClusterEvent::Fault(fault)));
         if let Fault::Kill(node) | Fault::Terminate(node) | Fault::Leave(node) = fault {
             if self.handed_over.contains(node) {
@@ -308,6 +323,36 @@ impl<'a> Nemesis<'a> {
                 self.record(ClusterEvent::MemoryLost(node));
             }
         }
+    }
+
+    /// Repeats `bruit leave` until it succeeds, and waits for the exit.
+    fn retire(&mut self, node: Node) -> Outcome {
+        for workload in self.workloads {
+            workload.before_fault(self.cx, Fault::Leave(node));
+        }
+        let start = self.cx.history.now();
+        if poll(DEADLINE, PROBE_INTERVAL, || self.cx.client.succeeds(node, &["leave"], DEADLINE).then_some(())).is_none() {
+            return Err(self.violation(ClusterEvent::NeverExited(node)));
+        }
+        self.await_exit(node)?;
+        self.handed_over = self.handed_over.with(node);
+        self.record_fault(start, Fault::Leave(node));
+        Ok(())
+    }
+
+    /// Runs `bruit wait`, and takes its success as the only evidence that the node is ready.
+    fn run_wait(&mut self, node: Node) -> Outcome {
+        let client = &self.cx.client;
+        let wait =
+            |limit: Duration| client.succeeds(node, &["wait", &format!("--timeout={}s", limit.as_secs())], limit + DEADLINE);
+        if !wait(SLOW_LINK_LIMIT) {
+            self.inject(Fault::Heal)?;
+            if !wait(DEADLINE) {
+                self.check_processes()?;
+                return Err(self.never_ready(node));
+            }
+        }
+        self.on_ready(node);
         Ok(())
     }
 
@@ -341,13 +386,17 @@ impl<'a> Nemesis<'a> {
 
     fn await_ready(&mut self, node: Node) -> Outcome {
         self.poll_ready(node)?;
+        self.on_ready(node);
+        Ok(())
+    }
+
+    fn on_ready(&mut self, node: Node) {
         if self.starting.contains(node) {
             self.starting = self.starting.without(node);
             self.record(ClusterEvent::Ready(node));
             availability::on_ready(self.cx, node);
             self.workloads.iter().for_each(|workload| workload.on_ready(self.cx, node));
         }
-        Ok(())
     }
 
     fn poll_ready(&mut self, node: Node) -> Outcome {
@@ -356,11 +405,13 @@ impl<'a> Nemesis<'a> {
             Ok(()) => cx.client.is_ready(node).then_some(Ok(())),
             crashed => Some(crashed),
         });
-        result.unwrap_or_else(|| {
-            let detail =
-                cx.client.get(node, "/readyz?verbose").map_or_else(|error| error.to_string(), |response| response.text());
-            Err(self.violation(ClusterEvent::NeverReady(node, detail)))
-        })
+        result.unwrap_or_else(|| Err(self.never_ready(node)))
+    }
+
+    fn never_ready(&self, node: Node) -> Interrupt {
+        let detail =
+            self.cx.client.get(node, "/readyz?verbose").map_or_else(|error| error.to_string(), |response| response.text());
+        self.violation(ClusterEvent::NeverReady(node, detail))
     }
 
     /// Suspends the clients, waits for the workloads to converge, and checks the history so far.

@@ -8,7 +8,7 @@ use crate::faults::Fault;
 use crate::node::{Node, NodeSet};
 use crate::selection::{Feature, Selection};
 use fastrand::Rng;
-use scenarios::{EVENT_FLOOD, KEY_ROTATION, PARTIAL_RETURN, SCENARIOS, SEED, Scenario, Script};
+use scenarios::{EVENT_FLOOD, KEY_ROTATION, PARTIAL_RETURN, SCENARIOS, SEED, Scenario, Script, TURNOVER};
 use std::fmt;
 use std::time::Duration;
 
@@ -34,6 +34,10 @@ pub(crate) enum Step {
     Inject(Fault),
     /// Wipes a stopped node only if its graceful stop succeeded.
     WipeIfHandedOver(Node),
+    /// Repeats `bruit leave` until it succeeds.
+    Retire(Node),
+    /// Runs `bruit wait`, which must succeed.
+    RunWait(Node),
     /// Lets the clients run.
     Wait(Duration),
     /// Publishes at a node as soon as it answers.
@@ -121,8 +125,9 @@ impl Plan {
         let mut scenarios: Vec<_> = usable_scenarios(selection).filter(has_disks).collect();
         rng.shuffle(&mut scenarios);
         scenarios.truncate(SCENARIOS_PER_ROUND);
-        // After a flood, every restart would transfer a full window of events.
-        scenarios.sort_by_key(|scenario| scenario.name == EVENT_FLOOD);
+        // After a flood, every restart would transfer a full window of events. After a turnover, a backup would have the
+        // wrong name, and the members that have left would stop a key rotation.
+        scenarios.sort_by_key(|scenario| (scenario.name == EVENT_FLOOD, scenario.name == TURNOVER));
         let mut episodes = Vec::new();
         for scenario in scenarios {
             episodes.push(Episode { name: scenario.name, steps: Script::build(rng, nodes, disks, scenario.script) });
@@ -189,7 +194,7 @@ mod tests {
         let episodes: Vec<Episode> = (1..=40).flat_map(|seed| plan(seed).episodes).collect();
         assert!(SCENARIOS.iter().all(|scenario| episodes.iter().any(|episode| episode.name == scenario.name)));
         let kinds: BTreeSet<_> = episodes.iter().flat_map(Episode::faults).filter_map(Fault::kind).collect();
-        assert_eq!(kinds.len(), 17, "{kinds:?}");
+        assert_eq!(kinds.len(), 18, "{kinds:?}");
     }
 
     #[test]
@@ -210,6 +215,17 @@ mod tests {
         }
     }
 
+    #[test]
+    fn a_turnover_keeps_none_of_the_first_machines() {
+        for seed in 0..20 {
+            let plan = Plan::generate(&mut Rng::with_seed(seed), &Selection { episodes: vec![TURNOVER], ..Selection::all() });
+            for node in plan.layout.nodes.iter() {
+                let steps = [Step::Retire(node), Step::Inject(Fault::Rename(node)), Step::RunWait(node)];
+                assert!(plan.episodes[0].steps.iter().filter(|step| steps.contains(step)).eq(&steps), "seed {seed}");
+            }
+        }
+    }
+
     /// Follows each plan with a model of the cluster.
     #[test]
     fn plans_are_executable_and_never_destroy_every_replica() {
@@ -221,7 +237,7 @@ mod tests {
                 let require = |condition: bool| assert!(condition, "seed {seed}: {step:?}");
                 let has_idle_disk = |node| stopped.contains(node) && layout.disks.contains(node);
                 match *step {
-                    Step::Inject(Fault::Kill(node) | Fault::Terminate(node) | Fault::Leave(node)) => {
+                    Step::Inject(Fault::Kill(node) | Fault::Terminate(node) | Fault::Leave(node)) | Step::Retire(node) => {
                         require(!stopped.union(paused).contains(node));
                         stopped = stopped.with(node);
                         empty = empty.union(NodeSet::of(node).difference(layout.disks));
@@ -232,6 +248,7 @@ mod tests {
                         require(stopped.contains(node) && (node == SEED || seeds.contains(SEED)));
                         require(node != SEED || (stopped == NodeSet::of(SEED) && empty == stopped && !is_cut));
                     }
+                    Step::Inject(Fault::Rename(node)) => require(stopped.intersection(empty).contains(node)),
                     Step::Inject(Fault::Start(node)) => {
                         require(stopped.contains(node));
                         stopped = stopped.without(node);
@@ -271,7 +288,7 @@ mod tests {
                     }
                     Step::ObserveJoins(members) => require(stopped.is_empty() && members.intersection(empty).is_empty()),
                     Step::Wait(_) => {}
-                    Step::AwaitReady(node) => {
+                    Step::AwaitReady(node) | Step::RunWait(node) => {
                         require(!is_cut && stopped.union(paused).union(full).is_empty());
                         empty = empty.without(node);
                     }

@@ -15,7 +15,7 @@ use crate::client::Client;
 use crate::faults::Fault;
 use crate::history::Recorder;
 use crate::history::reception::Publication;
-use crate::node::Node;
+use crate::node::{Node, NodeSet};
 use crate::plan::Layout;
 use crate::process::{DEADLINE, poll};
 use crate::selection::Feature;
@@ -104,6 +104,7 @@ pub(crate) struct Context {
     pub(crate) layout: Layout,
     pub(crate) client: Client,
     pub(crate) history: Recorder,
+    renamed: Mutex<NodeSet>,
     gate: Mutex<Gate>,
     gate_changed: Condvar,
 }
@@ -119,7 +120,22 @@ struct Gate {
 
 impl Context {
     pub(crate) fn new(layout: Layout, client: Client, history: Recorder) -> Context {
-        Context { layout, client, history, gate: Mutex::default(), gate_changed: Condvar::new() }
+        Context { layout, client, history, renamed: Mutex::default(), gate: Mutex::default(), gate_changed: Condvar::new() }
+    }
+
+    /// The nodes whose agents no longer have their first name.
+    pub(crate) fn renamed(&self) -> NodeSet {
+        *self.renamed.lock().expect("no thread panics with the lock")
+    }
+
+    pub(crate) fn rename(&self, node: Node) {
+        let mut renamed = self.renamed.lock().expect("no thread panics with the lock");
+        *renamed = renamed.with(node);
+    }
+
+    /// The current name of a node's agent.
+    pub(crate) fn name(&self, node: Node) -> String {
+        node.name(self.renamed())
     }
 
     /// Runs an operation once the clients are not suspended. Returns false, without running it, if the round is over.

@@ -35,6 +35,8 @@ struct Checker<'a> {
     node: Node,
     versions: BTreeMap<Serial, Sent<'a>>,
     runs: Vec<(&'a Entry, Run)>,
+    /// When the handler of the node's replacement created its cursor.
+    new_cursor: Option<Span>,
 }
 
 pub(super) fn check(history: &History, timeline: &Timeline<'_>, verdict: &mut Verdict) {
@@ -86,14 +88,21 @@ impl<'a> Checker<'a> {
     fn new(history: &'a History, timeline: &'a Timeline<'a>, node: Node) -> Checker<'a> {
         let mut versions = sent::by_serial(history, timeline);
         versions.retain(|_, sent| sent.send.is_version);
-        Checker { history, timeline, node, versions, runs: runs(history, node).collect() }
+        let created = handler_events(history).find(|(_, event)| matches!(event, Event::NewCursor(at) if *at == node));
+        let new_cursor = created.map(|(entry, _)| entry.span);
+        Checker { history, timeline, node, versions, runs: runs(history, node).collect(), new_cursor }
+    }
+
+    /// Whether a run took place on the node's replacement, which has no record of earlier runs.
+    fn has_new_cursor(&self, run: &Entry) -> bool {
+        self.new_cursor.is_some_and(|created| created.start <= run.span.start)
     }
 
     fn check_once(&self, verdict: &mut Verdict) {
         let node = self.node;
         let mut previous_runs = BTreeMap::new();
         for &(entry, Run { version, .. }) in &self.runs {
-            let previous = previous_runs.insert(version, entry);
+            let previous = previous_runs.insert((self.has_new_cursor(entry), version), entry);
             verdict.require(Rule::HandlerOnce, entry, previous.is_none() && self.versions.contains_key(&version), || {
                 let problem = if previous.is_some() { "twice" } else { "although it was not sent" };
                 self.evidence(format!("the handler of {node} ran e{version} {problem}"), previous, entry)
@@ -107,13 +116,14 @@ impl<'a> Checker<'a> {
         let mut newest = BTreeMap::new();
         for &(entry, Run { version, .. }) in &self.runs {
             let Some(sent) = self.versions.get(&version) else { continue };
-            let (earlier_run, newer) = *newest.entry(sent.process).or_insert((entry, sent));
+            let key = (self.has_new_cursor(entry), sent.process);
+            let (earlier_run, newer) = *newest.entry(key).or_insert((entry, sent));
             verdict.require(Rule::HandlerOrder, entry, !sent.precedes(newer), || {
                 let finding = format!("the handler of {node} ran e{version} after e{}", newer.send.serial);
                 self.evidence(finding, [sent.entry, newer.entry, earlier_run], entry)
             });
             if version > newer.send.serial {
-                newest.insert(sent.process, (entry, sent));
+                newest.insert(key, (entry, sent));
             }
         }
     }
@@ -123,7 +133,7 @@ impl<'a> Checker<'a> {
         let node = self.node;
         for (&(first_entry, first), &(entry, second)) in self.runs.iter().zip(self.runs.iter().skip(1)) {
             let Some((a, b)) = self.versions.get(&first.version).zip(self.versions.get(&second.version)) else { continue };
-            if self.are_in_one_backlog([a, b], entry.span.end) {
+            if self.has_new_cursor(first_entry) == self.has_new_cursor(entry) && self.are_in_one_backlog([a, b], entry.span.end) {
                 verdict.require(Rule::HandlerBacklog, entry, first.ltime <= second.ltime, || {
                     let finding = format!("the handler of {node} ran e{} after e{}", second.version, first.version);
                     self.evidence(finding, [a.entry, b.entry, first_entry], entry)
@@ -164,15 +174,19 @@ impl<'a> Checker<'a> {
                         self.evidence(finding, last_run.map(|(run, _)| *run), entry)
                     });
                 }
-                Event::Run(_) | Event::Stop { .. } | Event::Failure { .. } => {}
+                Event::Run(_) | Event::NewCursor(_) | Event::Stop { .. } | Event::Failure { .. } => {}
             }
         }
     }
 
-    /// The retained versions since the previous catch-up that the handler has neither run nor had a reason to omit.
+    /// The retained versions since the last catch-up or new cursor that the handler has neither run nor had a reason to omit.
     fn lost(&self, catch_up: &CatchUp<'_>) -> Vec<&Sent<'a>> {
         let before = || handler_events(self.history).filter(|(entry, _)| entry.span.end < catch_up.time);
-        let previous = before().filter(|(_, event)| matches!(event, Event::CatchUp { .. })).last();
+        let is_start = |event: &Event| match event {
+            Event::NewCursor(node) => *node == self.node,
+            _ => matches!(event, Event::CatchUp { .. }),
+        };
+        let previous = before().filter(|(_, event)| is_start(event)).last();
         let since = previous.map_or(Duration::ZERO, |(entry, _)| entry.span.end);
         let stops = before().filter(|(_, event)| matches!(event, Event::Stop { node, .. } if *node == self.node));
         let mut stops: Vec<Span> = stops.map(|(entry, _)| entry.span).filter(|_| catch_up.excuses == Excuses::Possible).collect();

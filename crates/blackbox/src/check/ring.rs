@@ -66,12 +66,14 @@ pub(super) fn check(history: &History, timeline: &Timeline<'_>, verdict: &mut Ve
 pub(crate) fn misroutes(nodes: NodeSet, routes: &[Route]) -> Vec<String> {
     let is_correct = |Route { lookup, reply }: &Route| {
         let has_all = lookup.answer.as_ref().is_ok_and(|owners| owners.nodes.len() == nodes.len() && owners.held.is_empty());
-        let is_served = first_owner(nodes, slot(&lookup.key)).is_some_and(|owner| *reply == Reply::Served(owner));
+        let is_served =
+            first_owner(nodes, lookup.renamed(), slot(&lookup.key)).is_some_and(|owner| *reply == Reply::Served(owner));
         let agrees = |other: &Route| other.lookup.key != lookup.key || other.lookup.answer == lookup.answer;
         has_all && is_served && wrong_owner(lookup).is_none() && routes.iter().all(agrees)
     };
-    let describe = |Route { lookup: Lookup { node, key, answer }, reply }: &Route| {
-        let owner = first_owner(nodes, slot(key)).map(|owner| owner.to_string()).unwrap_or_default();
+    let describe = |Route { lookup, reply }: &Route| {
+        let Lookup { node, key, answer } = lookup;
+        let owner = first_owner(nodes, lookup.renamed(), slot(key)).map(|owner| owner.to_string()).unwrap_or_default();
         format!("{key} belongs to {owner}; at {node} a lookup gives {answer:?} and a request {reply:?}")
     };
     routes.iter().filter(|route| !is_correct(route)).map(describe).collect()
@@ -80,7 +82,7 @@ pub(crate) fn misroutes(nodes: NodeSet, routes: &[Route]) -> Vec<String> {
 fn wrong_owner(lookup: &Lookup) -> Option<String> {
     let owners = lookup.answer.as_ref().ok()?;
     let (members, slot): (NodeSet, _) = (owners.nodes.iter().copied().collect(), slot(&lookup.key));
-    let owner = first_owner(members, slot);
+    let owner = first_owner(members, owners.renamed, slot);
     let is_correct = owners.slot == slot && owners.nodes.first().copied() == owner && members.len() == owners.nodes.len();
     (!is_correct).then(|| format!("{} is in slot {slot}, whose first owner among {members:?} is {owner:?}", lookup.key))
 }

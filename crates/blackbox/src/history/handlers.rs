@@ -16,6 +16,8 @@ pub(crate) struct Run {
 #[derive(Clone, Debug)]
 pub(crate) enum Event {
     Run(Run),
+    /// The first handler of a node with a new name started and created its cursor.
+    NewCursor(Node),
     /// The harness stopped a handler with SIGKILL or SIGTERM.
     Stop {
         node: Node,
@@ -40,7 +42,7 @@ impl Event {
         match self {
             Event::Run(_) => Some("handler, run"),
             Event::Stop { .. } => Some("handler, stopped"),
-            Event::Failure { .. } | Event::CatchUp { .. } | Event::LastVersion(_) => None,
+            Event::NewCursor(_) | Event::Failure { .. } | Event::CatchUp { .. } | Event::LastVersion(_) => None,
         }
     }
 }
@@ -49,6 +51,7 @@ impl fmt::Display for Event {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Event::Run(Run { node, version, ltime }) => write!(f, "the handler of {node} runs e{version} (ltime {ltime})"),
+            Event::NewCursor(node) => write!(f, "** the handler of {node} starts with a new cursor"),
             Event::Stop { node, is_kill } => {
                 write!(f, "** the handler of {node} gets {}", if *is_kill { "SIGKILL" } else { "SIGTERM" })
             }

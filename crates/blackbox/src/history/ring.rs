@@ -10,6 +10,8 @@ pub(crate) struct Owners {
     pub(crate) nodes: Vec<Node>,
     /// Owners that keep their slots but do not serve them.
     pub(crate) held: NodeSet,
+    /// Owners that are listed under their new name.
+    pub(crate) renamed: NodeSet,
 }
 
 #[derive(Clone, Debug)]
@@ -17,6 +19,13 @@ pub(crate) struct Lookup {
     pub(crate) node: Node,
     pub(crate) key: String,
     pub(crate) answer: Result<Owners, String>,
+}
+
+impl Lookup {
+    /// The owners that the answer lists under their new name.
+    pub(crate) fn renamed(&self) -> NodeSet {
+        self.answer.as_ref().map_or(NodeSet::EMPTY, |owners| owners.renamed)
+    }
 }
 
 #[derive(Clone, Debug, PartialEq)]

@@ -33,9 +33,10 @@ pub(super) struct Scenario {
 pub(crate) const POWER_CUT: &str = "power-cut";
 pub(super) const KEY_ROTATION: &str = "key-rotation";
 pub(super) const PARTIAL_RETURN: &str = "partial-return";
+pub(super) const TURNOVER: &str = "turnover";
 pub(super) const EVENT_FLOOD: &str = "event-flood";
 
-pub(super) static SCENARIOS: [Scenario; 19] = [
+pub(super) static SCENARIOS: [Scenario; 20] = [
     Scenario { name: "crash", needs_disk: false, workload: None, script: crash },
     Scenario { name: "pause", needs_disk: false, workload: None, script: pause },
     Scenario { name: "partition", needs_disk: false, workload: None, script: partition },
@@ -45,6 +46,7 @@ pub(super) static SCENARIOS: [Scenario; 19] = [
     Scenario { name: "rebuilt-seed", needs_disk: false, workload: None, script: lifecycle::rebuilt_seed },
     Scenario { name: PARTIAL_RETURN, needs_disk: true, workload: None, script: lifecycle::partial_return },
     Scenario { name: "scale-up", needs_disk: false, workload: None, script: lifecycle::scale_up },
+    Scenario { name: TURNOVER, needs_disk: false, workload: None, script: lifecycle::turnover },
     Scenario { name: "graceful-leave", needs_disk: false, workload: None, script: graceful_leave },
     Scenario { name: "rolling-restart", needs_disk: false, workload: None, script: rolling_restart },
     Scenario { name: "instant-restart", needs_disk: false, workload: None, script: instant_restart },

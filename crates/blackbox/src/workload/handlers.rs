@@ -75,6 +75,11 @@ impl HandlersWorkload {
         version
     }
 
+    fn await_cursor(&self, node: Node) {
+        let has_cursor = || deploy_cursor(node).metadata().is_ok_and(|file| file.len() > 0);
+        poll(DEADLINE, OBSERVATION_INTERVAL, || (has_cursor() || !self.service(node).is_running()).then_some(()));
+    }
+
     /// Waits until the handlers have run what the windows hold, without sending anything.
     fn await_catch_up(&self, cx: &Context) {
         let retained = || cx.layout.nodes.iter().flat_map(|node| self.sender.retained(cx, node)).collect::<BTreeSet<_>>();
@@ -107,8 +112,7 @@ impl Workload for HandlersWorkload {
     fn prepare(&self, cx: &Context) {
         for node in cx.layout.nodes.iter() {
             self.service(node).start(cx);
-            let has_cursor = || deploy_cursor(node).metadata().is_ok_and(|file| file.len() > 0);
-            poll(DEADLINE, OBSERVATION_INTERVAL, || (has_cursor() || !self.service(node).is_running()).then_some(()));
+            self.await_cursor(node);
         }
     }
 
@@ -143,8 +147,23 @@ impl Workload for HandlersWorkload {
             Fault::Kill(node) if is_reboot() => self.service(node).shut_down(cx, Signal::KILL),
             Fault::Terminate(node) | Fault::Leave(node) if is_reboot() => self.service(node).shut_down(cx, Signal::TERM),
             Fault::PowerCut(node) => self.service(node).shut_down(cx, Signal::KILL),
-            Fault::Start(node) => self.service(node).boot(cx),
+            Fault::Rename(node) => {
+                self.service(node).shut_down(cx, Signal::TERM);
+                // A cursor belongs to one agent's name. If it remains, the next handler fails.
+                _ = std::fs::remove_file(deploy_cursor(node));
+            }
+            Fault::Start(node) if deploy_cursor(node).exists() => self.service(node).boot(cx),
             _ => {}
+        }
+    }
+
+    /// Starts the first handler of a new machine.
+    fn on_ready(&self, cx: &Context, node: Node) {
+        if !deploy_cursor(node).exists() {
+            let start = cx.history.now();
+            self.service(node).boot(cx);
+            self.await_cursor(node);
+            cx.history.record(start, history::Event::Handlers(Event::NewCursor(node)));
         }
     }
 

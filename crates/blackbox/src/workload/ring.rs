@@ -9,7 +9,7 @@ use crate::client;
 use crate::cluster::upstream_address;
 use crate::history;
 use crate::history::ring::{Event, Lookup, Owners, Reply, Request, Route};
-use crate::node::Node;
+use crate::node::{Node, RENAMED_SUFFIX};
 use crate::plan::Layout;
 use anyhow::{Context as _, Result};
 use fastrand::Rng;
@@ -20,8 +20,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 pub(super) struct RingWorkload {
     next_serial: AtomicU64,
     upstreams: Vec<TcpListener>,
-    /// For each node, a key that it owns while all nodes are in the ring.
-    owned_keys: Vec<String>,
 }
 
 impl RingWorkload {
@@ -32,12 +30,7 @@ impl RingWorkload {
             listener.set_nonblocking(true)?;
             Ok(listener)
         };
-        let owned_key = |node| (0..).map(key).find(|key| first_owner(layout.nodes, slot(key)) == Some(node));
-        Ok(RingWorkload {
-            next_serial: AtomicU64::new(1),
-            upstreams: layout.nodes.iter().map(listen).collect::<Result<_>>()?,
-            owned_keys: layout.nodes.iter().filter_map(owned_key).collect(),
-        })
+        Ok(RingWorkload { next_serial: AtomicU64::new(1), upstreams: layout.nodes.iter().map(listen).collect::<Result<_>>()? })
     }
 
     /// Performs and records a request.
@@ -58,8 +51,10 @@ impl RingWorkload {
 
     /// Tries the route from every node to every owner, and stops at the first one that is wrong.
     fn routes(&self, cx: &Context) -> Vec<Route> {
+        let owned_key = |node| (0..).map(key).find(|key| first_owner(cx.layout.nodes, cx.renamed(), slot(key)) == Some(node));
+        let owned_keys: Vec<String> = cx.layout.nodes.iter().filter_map(owned_key).collect();
         let mut routes = Vec::new();
-        for (node, key) in cx.layout.nodes.iter().flat_map(|node| self.owned_keys.iter().map(move |key| (node, key))) {
+        for (node, key) in cx.layout.nodes.iter().flat_map(|node| owned_keys.iter().map(move |key| (node, key))) {
             routes.push(Route { lookup: lookup(cx, node, key), reply: self.request(cx, node, key, false) });
             if !misroutes(cx.layout.nodes, &routes).is_empty() {
                 break;
@@ -103,9 +98,11 @@ fn lookup(cx: &Context, node: Node, key: &str) -> Lookup {
 fn parse_owners(body: &Value) -> Option<Owners> {
     let owners = body["owners"].as_array()?;
     let node = |owner: &Value| Node::parse(owner["name"].as_str()?);
+    let is_renamed = |owner: &&Value| owner["name"].as_str().is_some_and(|name| name.ends_with(RENAMED_SUFFIX));
     Some(Owners {
         slot: body["slot"].as_u64()? as usize,
         nodes: owners.iter().map(node).collect::<Option<_>>()?,
         held: owners.iter().filter(|owner| owner["held"] == true).filter_map(node).collect(),
+        renamed: owners.iter().filter(is_renamed).filter_map(node).collect(),
     })
 }

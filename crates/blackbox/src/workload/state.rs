@@ -41,7 +41,7 @@ impl Workload for StateWorkload {
     }
 
     fn has_received(&self, cx: &Context, node: Node, publication: Publication) -> bool {
-        let path = format!("/v1/state/keys/{PREFIX}{PUBLISHED_KEY}?node={}", publication.origin);
+        let path = format!("/v1/state/keys/{PREFIX}{PUBLISHED_KEY}?node={}", cx.name(publication.origin));
         let expected = publication.serial.to_string();
         client::body(cx.client.get(node, &path)).is_ok_and(|body| body["value"] == expected)
     }
@@ -68,7 +68,9 @@ fn write(cx: &Context, node: Node, name: &str, serial: Option<u64>) -> bool {
 
 fn view(cx: &Context, node: Node) -> View {
     let listing = client::body(cx.client.get(node, "/v1/state")).unwrap_or_default();
-    listing.as_array().into_iter().flatten().filter_map(parse_endpoint).collect()
+    // The state of an agent that has left under an earlier name is not that of its successor.
+    let is_current = |endpoint: &&Value| cx.layout.nodes.iter().any(|node| endpoint["node"] == cx.name(node));
+    listing.as_array().into_iter().flatten().filter(is_current).filter_map(parse_endpoint).collect()
 }
 
 fn parse_endpoint(endpoint: &Value) -> Option<(Node, Endpoint)> {

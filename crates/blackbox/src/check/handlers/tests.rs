@@ -56,6 +56,15 @@ fn a_version_runs_once_whatever_happens_to_the_data() {
 }
 
 #[test]
+fn a_handler_with_a_new_cursor_starts_afresh() {
+    let replaced = history().deploy(1).ran(1).deploy(2).handler(Event::NewCursor(N3));
+    assert_eq!(replaced.clone().ran(1).catch_up(&[1, 2]), OK);
+    assert_eq!(replaced.clone().ran(1).ran(1).violations(), [Rule::HandlerOnce]);
+    assert_eq!(replaced.deploy(3).catch_up(&[1, 2, 3]), [Rule::HandlerLoss]);
+    assert_eq!(history().deploy(1).handler(Event::NewCursor(N2)).catch_up(&[1]), [Rule::HandlerLoss]);
+}
+
+#[test]
 fn only_a_version_that_was_sent_runs() {
     assert_eq!(history().deploy_with(N1, 1, unknown()).ran(1).violations(), OK);
     assert_eq!(history().deploy_with(N1, 1, refused()).ran(1).violations(), [Rule::HandlerOnce]);

@@ -2,7 +2,8 @@
 
 use crate::node::{Node, NodeSet};
 use std::cmp::Reverse;
-use std::sync::OnceLock;
+use std::collections::BTreeMap;
+use std::sync::Mutex;
 
 const SLOTS: usize = 1 << 14;
 
@@ -10,18 +11,21 @@ pub(crate) fn slot(key: &str) -> usize {
     crc32c::crc32c(key.as_bytes()) as usize % SLOTS
 }
 
-/// The first owner of a slot in a ring with these members.
-pub(crate) fn first_owner(members: NodeSet, slot: usize) -> Option<Node> {
-    static RINGS: [OnceLock<Vec<Option<Node>>>; 256] = [const { OnceLock::new() }; 256];
-    let index: usize = members.iter().map(|node| 1 << node.0).sum();
-    RINGS[index].get_or_init(|| assign(members))[slot]
+/// The first owner of each slot.
+type Ring = Vec<Option<Node>>;
+
+/// The first owner of a slot in a ring with these members, of which the `renamed` have their new name.
+pub(crate) fn first_owner(members: NodeSet, renamed: NodeSet, slot: usize) -> Option<Node> {
+    static RINGS: Mutex<BTreeMap<(NodeSet, NodeSet), Ring>> = Mutex::new(BTreeMap::new());
+    let mut rings = RINGS.lock().expect("no thread panics with the lock");
+    rings.entry((members, renamed)).or_insert_with(|| assign(members, renamed))[slot]
 }
 
 /// Gives each slot to its heaviest node that is still below the load limit.
-fn assign(members: NodeSet) -> Vec<Option<Node>> {
+fn assign(members: NodeSet, renamed: NodeSet) -> Ring {
     let limit = (SLOTS * 21).div_ceil(20 * members.len().max(1));
     let mut pairs = Vec::new();
-    for (node, id) in members.iter().map(|node| (node, id(&node.to_string()))) {
+    for (node, id) in members.iter().map(|node| (node, id(&node.name(renamed)))) {
         pairs.extend((0..SLOTS).map(|slot| (mix(id ^ mix(slot as u64 + 1)), slot, node)));
     }
     pairs.sort_unstable_by_key(|(weight, ..)| Reverse(*weight));

@@ -6,7 +6,11 @@ use crate::history::ring::Owners;
 const KEY: &str = "user-17";
 
 fn lookup(node: Node, owners: &[Node]) -> Lookup {
-    Lookup { node, key: KEY.into(), answer: Ok(Owners { slot: 2233, nodes: owners.into(), held: NodeSet::EMPTY }) }
+    Lookup {
+        node,
+        key: KEY.into(),
+        answer: Ok(Owners { slot: 2233, nodes: owners.into(), held: NodeSet::EMPTY, renamed: NodeSet::EMPTY }),
+    }
 }
 
 impl Builder {
@@ -30,7 +34,11 @@ impl Builder {
 #[test]
 fn ownership_matches_the_examples_of_the_manual() {
     for (key, expected_slot, owner) in [("user-17", 2233, 2), ("user-18", 13469, 2), ("room/42", 9732, 3), ("clé", 4750, 0)] {
-        assert_eq!((slot(key), first_owner(NodeSet::first(4), slot(key))), (expected_slot, Some(Node(owner))), "{key}");
+        assert_eq!(
+            (slot(key), first_owner(NodeSet::first(4), NodeSet::EMPTY, slot(key))),
+            (expected_slot, Some(Node(owner))),
+            "{key}"
+        );
     }
 }
 

@@ -74,3 +74,24 @@ pub(super) fn scale_up(script: &mut Script<'_>) {
     script.each(joiners, Start);
     script.steps.push(Step::ObserveJoins(members));
 }
+
+/// Replaces every machine with an empty one under a new name, one or several at a time. Only `bruit leave` and `bruit wait` decide
+/// when the next ones may go. Slow links expose a `wait` that ends before the data has arrived.
+pub(super) fn turnover(script: &mut Script<'_>) {
+    let mut order: Vec<Node> = script.nodes.iter().collect();
+    script.rng.shuffle(&mut order);
+    for batch in order.chunks(script.rng.usize(1..order.len())) {
+        for &node in batch {
+            script.steps.push(Step::Retire(node));
+            script.each(NodeSet::of(node).intersection(script.disks), Wipe);
+        }
+        for &node in batch {
+            script.inject(Rename(node));
+            script.slow_down(node);
+            script.inject(Start(node));
+        }
+        script.steps.extend(batch.iter().copied().map(Step::RunWait));
+        script.inject(Heal);
+    }
+    script.wait(500..1500);
+}

@@ -41,7 +41,7 @@ impl Sender {
         let name = if is_version { VERSION_EVENT.into() } else { format!("e{serial}") };
         let mut body = json!({ "name": name, "payload": payload(serial, if is_large { MAX_PAYLOAD } else { SMALL_PAYLOAD }) });
         if let Some(to) = to {
-            body["node"] = to.to_string().into();
+            body["node"] = cx.name(to).into();
         }
         let response = cx.client.send_json(node, "POST", "/v1/events", &body);
         let outcome = client::outcome(&response);
