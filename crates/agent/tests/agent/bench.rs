@@ -52,7 +52,7 @@ fn twelve_agents_rotate_their_key_under_load_without_loss_or_suspicion() {
 fn scale_bench_converges_after_every_phase() {
     let report = report(low_priority(BRUIT), "scale --nodes 9 --batches 3");
     let phases = report["phases"].as_array().expect("a list");
-    assert_eq!(phases.iter().map(|phase| &phase["running"]).collect::<Vec<_>>(), [9, 9, 6]);
+    assert_eq!(phases.iter().map(|phase| &phase["running"]).collect::<Vec<_>>(), [9, 9, 6, 2]);
     assert!(phases.iter().all(|phase| phase["converged_s"].is_f64() && phase["false_deaths"] == 0), "{report}");
 }
 
@@ -68,11 +68,11 @@ fn require_serf_and_isolation() {
 #[ignore = "a benchmark"]
 fn serf_bench_measures_both_systems() {
     require_serf_and_isolation();
-    let report = report(Command::new(BRUIT), "serf --nodes 4 --idle 2s --events 1");
+    let report = report(Command::new(BRUIT), "serf --nodes 4 --idle 2s --events 1 --survivors 2");
     assert_eq!((&report["isolated"], &report["peer"]["name"]), (&true.into(), &"serf".into()), "{report}");
     for figures in [&report["bruit"], &report["peer"]["figures"]] {
         assert_positive(figures, &["start_members_ms", "idle_bytes_per_node_s", "idle_pss_mib_per_node"]);
-        assert_positive(figures, &["event_ms", "joiner_members_ms", "killed_process_ms"]);
+        assert_positive(figures, &["event_ms", "joiner_members_ms", "killed_process_ms", "mass_failure_ms"]);
     }
 }
 

@@ -1,5 +1,5 @@
-//! Takes a large simulated cluster of default agents through a cold start, a rolling restart and the loss of a third of its
-//! hosts: `bruit bench scale`.
+//! Takes a large simulated cluster of default agents through a cold start, a rolling restart and the loss of a third and of
+//! nine tenths of its hosts: `bruit bench scale`.
 
 use super::agents::{Agents, TIMEOUT};
 use bruit_sim::{Links, World};
@@ -69,6 +69,28 @@ impl Cluster {
         self.phase(&|agents| {
             (2..nodes).step_by(3).for_each(|node| agents.stop(node, World::unplug));
             true
+        })
+    }
+
+    /// Starts the lost hosts again, which is not measured, and then cuts the power to nine tenths of all hosts at the same moment,
+    /// including the seed. At least two survive.
+    pub fn lose_most(&mut self) -> Phase {
+        let agents = &mut self.agents;
+        let mark = agents.mark();
+        for node in 0..self.nodes {
+            if !agents.running.contains(&node) {
+                agents.start(node, 0);
+            }
+        }
+        let is_complete = agents.converge().all().is_some();
+        agents.settle(mark);
+        agents.stopped.clear();
+        let lost = self.nodes - (self.nodes / 10).max(2);
+        self.phase(&|agents| {
+            for node in 0..lost {
+                agents.stop(node, World::unplug);
+            }
+            is_complete
         })
     }
 

@@ -4,6 +4,7 @@
 
 pub(super) mod cluster;
 mod meter;
+mod silent_port;
 pub(super) mod system;
 
 use super::child::find_program;
@@ -21,7 +22,7 @@ use std::process::{Command, ExitCode, Stdio};
 use std::time::{Duration, Instant};
 use system::System;
 
-/// The number of steps in a trial.
+/// The number of steps in a trial, without the mass failure.
 const STEPS: u64 = 6;
 
 /// Runs `bench serf`.
@@ -29,9 +30,13 @@ pub(crate) fn serf(options: &SerfOptions, format: Format) -> Result<ExitCode> {
     if options.idle.is_zero() {
         output::usage_error("--idle must be above zero");
     }
+    if options.survivors.is_some_and(|survivors| survivors >= options.nodes) {
+        output::usage_error("--survivors must be below --nodes");
+    }
     isolate(options.isolated);
     let mut comparison = Comparison::with(Peer::find("serf", "serf", "version")?);
-    let bar = progress(STEPS * comparison.systems() * u64::from(options.trials), "steps");
+    let steps = STEPS + u64::from(options.survivors.is_some());
+    let bar = progress(steps * comparison.systems() * u64::from(options.trials), "steps");
     comparison.measure(options.trials, &bar, async |serf| trial(System::new(serf)?, options, &bar).await)?;
     print_report(&comparison, options.nodes, options.trials, options.isolated, format);
     Ok(ExitCode::SUCCESS)
@@ -94,6 +99,11 @@ async fn trial(system: System, options: &SerfOptions, bar: &ProgressBar) -> Resu
     step("pause");
     let survived = trial.cluster.pause_one().await?;
     trial.sample.record("survived_pause_ms", survived);
+    if let Some(survivors) = options.survivors {
+        step("mass failure");
+        let detected = trial.cluster.silence_all_but(survivors.into()).await?;
+        trial.sample.record("mass_failure_ms", detected);
+    }
     Ok(trial.sample)
 }
 

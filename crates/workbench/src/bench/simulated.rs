@@ -94,7 +94,7 @@ pub(crate) fn scale(options: &ScaleOptions, format: Format) -> ExitCode {
     if format == Format::Text {
         println!("{} simulated agents, {}, restarted in {} batches", options.nodes, describe(&options.network), options.batches);
     }
-    let bar = progress(3, "phases");
+    let bar = progress(4, "phases");
     let (ticking, mut shown) = (bar.clone(), Duration::ZERO);
     let on_tick = Box::new(move |now: Duration| {
         if now >= shown + Duration::from_millis(10) {
@@ -121,6 +121,7 @@ pub(crate) fn scale(options: &ScaleOptions, format: Format) -> ExitCode {
         measure("cold start", &Cluster::cold_start),
         measure("rolling restart", &|cluster| cluster.rolling_restart(options.batches)),
         measure("loss of a third", &Cluster::lose_third),
+        measure("loss of nine tenths", &Cluster::lose_most),
     ];
     bar.finish_and_clear();
     if format == Format::Json {

@@ -109,6 +109,9 @@ pub(crate) struct SerfOptions {
     /// The number of events in a trial, of which the median is reported.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) events: u32,
+    /// End each trial with a mass failure, in which all but this many agents become silent.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(2..))]
+    pub(crate) survivors: Option<u16>,
     /// Set by the command itself, when it has restarted in a private network namespace.
     #[arg(long, hide = true)]
     pub(crate) isolated: bool,

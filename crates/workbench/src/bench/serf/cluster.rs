@@ -2,6 +2,7 @@
 
 use super::meter::{Meter, SAMPLE_INTERVAL, Usage};
 use super::milliseconds;
+use super::silent_port::SilentPort;
 use super::system::{Logged, System};
 use crate::bench::child::free_address;
 use crate::bench::name;
@@ -18,6 +19,8 @@ use std::time::{Duration, Instant};
 const JOIN_TIMEOUT: Duration = Duration::from_secs(240);
 /// The time limit for an event, the detection of a crash, and traffic to become idle.
 const TIMEOUT: Duration = Duration::from_secs(90);
+/// The time limit for the detection of a mass failure, which takes Serf minutes.
+const MASS_FAILURE_TIMEOUT: Duration = Duration::from_secs(600);
 /// Traffic is idle again after a window of this length in which it stays below [`IDLE_PACKETS_PER_S`].
 const IDLE_WINDOW: Duration = Duration::from_secs(3);
 /// An idle agent of either system sends two packets per second, a ping and an acknowledgement, and opens a rare connection.
@@ -68,7 +71,8 @@ pub(crate) struct Cluster {
     pub(crate) meter: Meter,
     views: Vec<SharedView>,
     pub(crate) system: System,
-    seed: Option<SocketAddr>,
+    /// The gossip addresses of the agents. The first is the seed.
+    addresses: Vec<SocketAddr>,
     /// The name of the agent that was killed.
     victim: Option<String>,
 }
@@ -82,7 +86,7 @@ impl Cluster {
             meter: Meter::new(),
             views: Vec::new(),
             system,
-            seed: None,
+            addresses: Vec::new(),
             victim: None,
         })
     }
@@ -98,9 +102,9 @@ impl Cluster {
     fn start_agent(&mut self) -> Result<()> {
         let name = name(self.agents.len());
         let bind = free_address()?;
-        let mut command = self.system.agent(&self.agents.workspace, &name, bind, self.seed)?;
+        let mut command = self.system.agent(&self.agents.workspace, &name, bind, self.addresses.first().copied())?;
         command.args(&self.agent_arguments);
-        self.seed.get_or_insert(bind);
+        self.addresses.push(bind);
         let view = SharedView::default();
         self.views.push(view.clone());
         let parse = self.system.log_parser();
@@ -148,6 +152,29 @@ impl Cluster {
         let end = self.agents.until(TIMEOUT, |_| SAMPLE_INTERVAL, is_dead).await;
         self.agents.crash(newest, Signal::CONT)?;
         Ok(end?.map_or(f64::INFINITY, |end| milliseconds(start, end)))
+    }
+
+    /// Makes all agents but the first `survivors` silent. Returns the milliseconds until those list only each other.
+    pub(super) async fn silence_all_but(&mut self, survivors: usize) -> Result<f64> {
+        let running = self.views.len();
+        let before = self.meter.read()?;
+        self.traffic_until_idle(&before).await?;
+        let reunited = self.until(Instant::now(), JOIN_TIMEOUT, &|view| view.members.len() == running - 1).await?;
+        ensure!(reunited.is_finite(), "the paused agent did not return within {JOIN_TIMEOUT:?}");
+        let start = Instant::now();
+        // All stop at once, and each port is then closed only for a moment.
+        for index in survivors..running {
+            self.agents.crash(index, Signal::STOP)?;
+        }
+        let mut ports = Vec::new();
+        for index in survivors..running {
+            self.agents.crash(index, Signal::KILL)?;
+            ports.push(SilentPort::take_over(self.addresses[index]).await?);
+        }
+        self.views.truncate(survivors);
+        let names: BTreeSet<String> = (0..survivors).map(name).collect();
+        self.until(start, MASS_FAILURE_TIMEOUT, &|view| view.members.len() == survivors - 1 && view.members.is_subset(&names))
+            .await
     }
 
     /// Returns the number of times that an agent declared a running agent dead.
