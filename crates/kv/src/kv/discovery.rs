@@ -207,7 +207,7 @@ impl Kv {
     }
 
     /// Returns the origin for a handshake. A node that waits for a failed member's data reports that data exists, because a newcomer
-    /// does not learn of that member and would create a database.
+    /// of an earlier release does not learn of that member and would create a database.
     ///
     /// A withheld database is offered as complete only to its own replicas, so that no other gives way to it.
     pub(super) fn advertised_origin(&self, now: Time, peer: PeerId) -> Origin {
