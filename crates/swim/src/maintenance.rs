@@ -190,7 +190,8 @@ impl Swim {
         if self.active.join.has_unvisited() {
             return self.active.join.next_unvisited();
         }
-        if cx.now < self.maintenance.seeds_at {
+        // After a long pause, only the ack of a seed may show that the socket is drained.
+        if cx.now < self.maintenance.seeds_at && !self.is_input_stale(cx.now) {
             return None;
         }
         self.maintenance.seeds_at = cx.now + self.config.seeds_every;

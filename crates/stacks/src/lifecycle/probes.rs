@@ -38,6 +38,8 @@ pub(super) struct Probes {
     reported: Option<Standing>,
     /// Whether a new node waits for nothing but its seeds.
     pub(super) is_clear: bool,
+    /// Whether an answer has not counted since the node last asked.
+    was_turned_away: bool,
     next_ask: Time,
     /// The number of times that the node has asked since it last was a member or got an answer that does not count.
     attempts: u32,
@@ -121,6 +123,7 @@ impl Lifecycle {
             let witness = Witness { peer, standing, digest };
             if !self.link.accepts(witness) {
                 cx.notify(Request::OfferMissing(peer));
+                self.probes.was_turned_away = true;
                 self.probes.next_ask = cx.now + ASK_INTERVAL;
                 self.probes.attempts = 0;
                 continue;
@@ -246,7 +249,8 @@ impl Lifecycle {
             *unanswered = unanswered.saturating_add(1);
         }
         // A seed that is silent or still searching must not hide the other members.
-        if (seeds.is_empty() || probes.attempts > 0 || probes.is_clear)
+        let was_turned_away = std::mem::take(&mut probes.was_turned_away);
+        if (seeds.is_empty() || was_turned_away || probes.attempts > 0 || probes.is_clear)
             && let Some(peer) = cx.pick_one(&|peer| seeds.contains(&peer))
         {
             send(cx, peer, probe, probes.unanswered >= ESCALATION_THRESHOLD);

@@ -99,6 +99,30 @@ fn a_seed_that_is_searching_confirms_nobody() {
 }
 
 #[test]
+fn joiners_that_ask_each_other_first_find_the_member_beside_a_silent_seed() {
+    for seed in 0..10 {
+        let mut agents = Agents::new(vec![vec![], vec![], vec![3, 0, 1], vec![2, 0, 1]], 1, seed);
+        for i in 0..2 {
+            agents.cluster.kill(i);
+        }
+        agents.cluster.run(secs(5));
+        agents.restart(0);
+        assert!(agents.until_members([0, 2, 3]) < secs(15), "seed {seed}");
+    }
+}
+
+#[test]
+fn a_node_that_was_paused_for_days_during_its_search_joins_promptly() {
+    let mut agents = Agents::new(vec![vec![], vec![0]], 1, 1);
+    agents.cluster.kill(0);
+    agents.cluster.run(secs(5));
+    agents.cluster.world().pause(1, secs(200_000));
+    agents.cluster.world().run(secs(200_005));
+    agents.restart(0);
+    assert!(agents.until_members(0..2) < secs(10));
+}
+
+#[test]
 fn nodes_that_met_only_while_searching_do_not_resume() {
     let mut agents = Agents::new(vec![vec![0, 1, 2]; 3], 1, 1);
     agents.cluster.kill(0);
