@@ -10,25 +10,29 @@ use bruit_proto::{Context, Duration, PeerId};
 use bruit_swim::{Member, Refused, Status};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Applies the force-leaves and prunes that other nodes have recorded.
+/// Applies the force-leaves and prunes that other nodes have recorded, and the leaves that this node missed while it was down.
 pub(crate) struct RecordedRemovals;
 
 impl Host<Full> for RecordedRemovals {
     fn on_event(&mut self, full: &mut Full, cx: &mut Context<'_, Full>, event: &FullEvent) {
         let FullEvent::Own(history::Event::Learned(entry)) = event else { return };
-        if !matches!(entry.what, Operation::Prune | Operation::ForceLeave) {
+        if !is_leave(entry) && entry.what != Operation::Prune {
             return;
         }
         let peer = PeerId::named(&entry.node);
         let Some(member) = full.swim().member(peer).or_else(|| full.swim().missing_member(peer)) else { return };
-        let applies = match (entry.what, member.status) {
+        let is_removed = match (entry.what, member.status) {
             (Operation::Prune, Status::Left) => true,
-            (_, Status::Dead) => has_died_before(member, entry, cx),
+            (Operation::Prune | Operation::ForceLeave, Status::Dead) => has_died_before(member, entry, cx),
             _ => false,
         };
-        if applies && full.last_entry_about(&entry.node).is_some_and(|last| last.id == entry.id) {
+        let is_last = || full.last_entry_about(&entry.node).is_some_and(|last| last.id == entry.id);
+        if is_removed && is_last() {
             // This is refused only while the node leaves. Endpoint state replicates its own removals.
             _ = full.in_core(cx, |core, cx| core.force_leave(cx, &entry.node, entry.what == Operation::Prune));
+        } else if member.is_restored() && is_last() {
+            // The entry is newer than the data directory, and the members that saw the leave may all be gone.
+            full.core.swim.note_stored_member_left(peer);
         }
     }
 }

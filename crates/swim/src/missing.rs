@@ -131,6 +131,15 @@ impl Swim {
         self.flush(cx);
     }
 
+    /// Stops missing a member that an earlier process stored as live, because it has left since. No other node is told: the member may
+    /// have returned and failed after that, which their lists then show.
+    pub fn note_stored_member_left(&mut self, peer: PeerId) {
+        let absent = self.active.get_mut().and_then(|active| active.absent.by_id.get_mut(&peer));
+        if let Some(absent) = absent.filter(|absent| absent.lifetime.is_none() && !absent.member.has_died_earlier()) {
+            absent.cause = Cause::Left;
+        }
+    }
+
     /// Adds a member that is not in the table, or completes what is known about it.
     pub(crate) fn add_absent(&mut self, cx: &mut Context<'_, Self>, missing: MissingMember, cause: Cause) {
         let peer = missing.record.id();

@@ -127,6 +127,23 @@ fn a_node_that_was_cut_off_is_found_after_all_that_knew_it_were_replaced() {
 }
 
 #[test]
+fn a_returning_node_does_not_miss_members_whose_leave_only_the_history_shows() {
+    let mut agents = three_of_five(1, 1);
+    agents.cluster.world().unplug(0);
+    for (old, new) in [(1, 3), (2, 4)] {
+        agents.cluster.leave(old);
+        agents.cluster.run(secs(15));
+        agents.restart(new);
+        agents.until_members([new]);
+        agents.cluster.run(secs(10));
+    }
+    agents.restart(0);
+    agents.cluster.run(secs(20));
+    assert_eq!(agents.phase(0), Phase::Member);
+    assert_eq!(agents.cluster.protocol(0).swim().missing_members().count(), 0);
+}
+
+#[test]
 fn members_that_are_no_longer_listed_can_be_given_up() {
     let mut agents = three_of_five(1, 1);
     agents.cluster.world().unplug(0);
