@@ -40,10 +40,7 @@ fn a_newcomer_prunes_all_members_that_have_left_and_no_others() {
 #[test]
 fn a_node_without_its_cluster_prunes_nothing() {
     in_simulation(async || {
-        let seed = start("seed").await;
-        let seeds = [address(&seed)];
-        seed.stop().await;
-        let node = named("searching").seeds(seeds).start().await.unwrap();
+        let node = named("searching").bootstrap_expect(2).start().await.unwrap();
         assert!(matches!(node.prune_left().await, Err(CallError::NoCluster(_))));
     });
 }
