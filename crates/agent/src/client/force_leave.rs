@@ -17,6 +17,7 @@ pub(super) async fn run(options: ForceLeave, agent: Option<&str>, format: Output
     let list = Request::get(members::path(None, Some("dead"), false));
     let dead: Vec<Member> = decode(&find::agent(agent).await?.request(&list).await?.into_body()?)?;
     let ForceLeave { prune, force, .. } = options;
+    let has_listed = !dead.is_empty();
     let requests = dead.into_iter().map(|Member { name, .. }| async move {
         let request = Request::with_body("POST", "/v1/force-leave", &ForceLeave { name: name.clone(), prune, force });
         find::agent(agent).await?.request(&request).await.map(|reply| (name, reply))
@@ -29,7 +30,11 @@ pub(super) async fn run(options: ForceLeave, agent: Option<&str>, format: Output
             code = report_failure(failure);
         }
     }
-    for value in remove_unlisted(agent, prune).await? {
+    let unlisted = remove_unlisted(agent, prune).await?;
+    if !has_listed && unlisted.is_empty() && matches!(format, Output::Text) {
+        println!("no member is dead");
+    }
+    for value in unlisted {
         let ForcedLeave { name, .. } = decode(&value)?;
         print_reply(&command(name), Reply { status: 200, value }, format)?;
     }

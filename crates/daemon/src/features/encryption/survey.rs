@@ -74,6 +74,11 @@ async fn assess(agent: &Agent, replies: &mut BTreeMap<PeerId, Reply>) -> Result<
     let listed: BTreeSet<PeerId> = members.iter().map(|(member, _)| member.id()).collect();
     let unlisted = recently_left(&history, SystemTime::now()).into_iter().filter(|name| !listed.contains(&PeerId::named(name)));
     let mut survey = Survey { obstacles: unlisted.map(|name| obstacle(name, Reason::Left, None)).collect(), ..Survey::default() };
+    let missing = agent.node.handle().inspect(|full| full.swim().missing_members().cloned().collect::<Vec<_>>()).await?;
+    // A member that died too long ago to be listed may still run behind a partition.
+    for member in missing.iter().filter(|member| !listed.contains(&member.id())) {
+        survey.obstacles.push(obstacle(member.name(), Reason::Dead, None));
+    }
     let mut retired = BTreeSet::new();
     for (member, status) in members {
         let (name, reply) = (member.record.name(), replies.get(&member.id()).filter(|_| member.status.is_live()).cloned());

@@ -61,8 +61,12 @@ impl KvHealth {
             is_leaving: kv.is_leaving(),
             sync: (!status.ready).then(|| sync_problem(full, now).unwrap_or_else(|| "the key-value store is catching up".into())),
             space: space_problem(kv.table().bytes(), kv.table().tombstone_bytes(), kv.max()),
-            apart: conflicting_names(full)
-                .map(|apart| format!("{apart}: independently created database; `bruit kv merge --yes` merges it with this one")),
+            apart: conflicting_names(full).map(|apart| {
+                format!(
+                    "{apart}: independently created database; `bruit kv merge --yes` merges it with this one; to discard a \
+                     database instead, stop its agents and empty their data directories"
+                )
+            }),
             unsaved_losses: kv.lost().len(),
             clock: kv.table().fast_clock().map(|(peer, ahead)| {
                 let ahead = humantime::format_duration(Duration::from_secs(ahead / 1000));
@@ -74,7 +78,7 @@ impl KvHealth {
 }
 
 fn name(full: &Full, peer: PeerId) -> String {
-    let member = full.swim().member(peer).or_else(|| full.swim().missing_members().find(|member| member.id() == peer));
+    let member = full.swim().member(peer).or_else(|| full.swim().missing_member(peer));
     member.map_or_else(|| format!("{peer:?}"), |member| member.record.name().to_owned())
 }
 
@@ -114,7 +118,7 @@ pub(crate) async fn handover_obstacles(node: &Node) -> Vec<String> {
 
 fn describe_obstacles(full: &Full, now: Time) -> Vec<String> {
     let failed = awaited_names(full, now, true).map(|names| {
-        format!("A failed member may lack the data: start {names} or a new agent, or use `bruit force-leave` to end the cluster")
+        format!("A failed member may lack the data: start {names} or a new agent, or use `bruit force-leave --dead` to end the cluster")
     });
     let conflicting = conflicting_names(full)
         .map(|names| format!("Another database is on {names}: `bruit kv merge --yes` merges it with this one"));
