@@ -126,7 +126,7 @@ impl Truth {
         let process = self.process(node);
         let has_other_seeds = self.seeds(node).is_none() || process.resolved_seeds.iter().any(|seed| *seed != process.address);
         let expects_others = process.bootstrap_expect > 1 && !process.has_given_up;
-        !process.is_blank() && expects_others && has_other_seeds && !self.host(node).has_had_witness
+        !process.is_blank() && expects_others && has_other_seeds && !process.has_met_peer
     }
 
     /// Excuses a node that stops serving because it merges with the cluster that it had taken for absent.

@@ -76,6 +76,8 @@ pub(super) struct Process {
     pub(super) has_ended_handover: bool,
     /// When it began to announce its leave.
     pub(super) announced_at: Option<Duration>,
+    /// Whether it has been in contact with another node.
+    pub(super) has_met_peer: bool,
     /// When it was first ready.
     pub(super) ready_since: Option<Duration>,
     /// Whether it has served a database that was created after the established one.
@@ -311,6 +313,7 @@ impl Truth {
         }
         for (&(a, b), &since) in &contacts {
             self.host_mut(a).has_had_witness = true;
+            self.process_mut(a).has_met_peer = true;
             if since == now && self.is_in_service(a) && self.is_in_service(b) {
                 self.reunited_at = Some(now);
             }
