@@ -368,6 +368,11 @@ impl Swim {
                 self.observe(Reachability::on_datagram_ping);
                 if let Some(peer) = from.peer {
                     self.note_ping_after_pause(cx.now, peer);
+                    if self.is_input_stale(cx.now) && !self.members.status(peer).is_some_and(|status| status.is_live()) {
+                        // Only an ack ends the stale period, and all members that this node probes may have been replaced.
+                        let seq = self.next_seq();
+                        cx.reply(from.path, Message::Ping { seq, digest: self.advertised_digest() });
+                    }
                 }
                 self.compare(cx, from, digest);
             }
@@ -435,8 +440,11 @@ impl Swim {
         if target == self.id() {
             return cx.reply(from.path, Message::Ack { seq, digest: self.advertised_digest() });
         }
-        if self.members.status(target).is_none() {
-            return; // unknown target: the prober counts this as a missed nack
+        // A prober that was away may list members that left before this node joined, or whose tombstones have expired. Without
+        // nacks it would take their silence for its own fault. A node whose view is incomplete cannot speak for an unknown target.
+        let is_known = self.members.status(target).is_some();
+        if !is_known && (!self.native() || self.is_partial() || self.is_new(cx.now)) {
+            return;
         }
         if self.active.ping_relays.relays.len() >= MAX_RELAYS {
             self.active.counters.relays_refused += 1;
@@ -447,7 +455,9 @@ impl Swim {
         // its default settings the nack arrives after the period in which it would count.
         let deadline = cx.now + self.probe_timeout() * 4 / 5;
         self.active.ping_relays.relays.push(Relay { seq: relay_seq, requester: from.path, requester_seq: seq, deadline });
-        self.send_ping(cx, target, relay_seq);
+        if is_known {
+            self.send_ping(cx, target, relay_seq);
+        }
         self.schedule_relay_timer(cx);
     }
 

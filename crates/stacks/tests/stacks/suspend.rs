@@ -3,10 +3,12 @@
 
 use crate::agent_world::{cluster, delete, put, receivers, send};
 use crate::cluster::SECOND;
+use crate::cluster::world::{Hosts, start_all};
 use crate::service_world::start;
 use bruit_proto::{Duration, Peers, plant};
-use bruit_sim::World;
+use bruit_sim::{World, id};
 use bruit_stacks::Full;
+use std::sync::Arc;
 
 const MINUTE: Duration = Duration::from_secs(60);
 const LAPTOP: u32 = 2;
@@ -101,4 +103,32 @@ fn event_from_before_a_suspend_is_not_new_to_a_later_member() {
     world.wake(LAPTOP);
     world.run(45 * SECOND);
     assert_eq!(receivers(&mut world, "deploy"), [0, 1, 2]);
+}
+
+#[test]
+fn node_that_wakes_after_all_its_peers_were_replaced_finds_their_successors() {
+    const SIZE: u32 = 8;
+    for seed in 1..=3 {
+        let mut world = Hosts::encrypted(2 * SIZE, seed).build(|mut process| {
+            Arc::make_mut(&mut process.config.swim).tombstone = 5 * MINUTE;
+            process.stateful()
+        });
+        start_all(&mut world, 0..SIZE, 0);
+        world.run(MINUTE);
+        world.suspend(LAPTOP);
+        world.run(MINUTE);
+        start_all(&mut world, SIZE..2 * SIZE, 0);
+        world.run(MINUTE);
+        for i in (0..SIZE).filter(|i| *i != LAPTOP) {
+            world.command(i, |full, cx| full.leave(cx));
+            world.run(5 * SECOND);
+            world.unplug(i);
+        }
+        world.run(6 * MINUTE);
+        world.wake(LAPTOP);
+        world.run(10 * SECOND);
+        assert!((SIZE..2 * SIZE).all(|i| world.protocol(LAPTOP).swim().contains(id(i))), "seed {seed}: it accepts new members");
+        world.run(20 * SECOND);
+        assert_eq!(world.protocol(LAPTOP).swim().len(), SIZE, "seed {seed}: it gives up the members that nobody else knows");
+    }
 }
