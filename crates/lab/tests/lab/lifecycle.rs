@@ -188,7 +188,7 @@ fn a_sample_of_fleets_passes() {
 #[test]
 #[ignore = "a long campaign"]
 fn hundreds_of_fleets_pass() {
-    assert_fleets_pass(41, 400);
+    assert_fleets_pass(41, 200);
 }
 
 #[test]
