@@ -35,8 +35,6 @@ pub struct Node<P: Protocol> {
     /// When the protocol was last notified of a pause. Lateness is measured from this time at the earliest, so that one pause
     /// is not reported twice.
     pause_reported_at: Time,
-    /// The part of the monotonic time that the machine has spent suspended.
-    suspended: Duration,
 }
 
 impl<P: Protocol> Node<P> {
@@ -243,7 +241,6 @@ where
             outer,
             wall: Wall(0),
             pause_reported_at: Time::ZERO,
-            suspended: Duration::ZERO,
         }
     }
 
@@ -469,7 +466,7 @@ where
     ///
     /// The protocol sees a pause. Encryption sees clocks that have diverged, because a hibernated machine may have been copied.
     pub fn resume(&mut self, now: Now, span: Duration) {
-        self.suspended += span;
+        self.effects.envelope.note_suspend(span);
         self.enter(now);
     }
 
@@ -477,7 +474,7 @@ where
         let late = self.deadline().map_or(Duration::ZERO, |(due, _)| now.mono.since(due.max(self.pause_reported_at)));
         self.effects.now = now.mono;
         self.wall = now.wall;
-        let clocks_diverged = self.effects.envelope.check_clocks(now.mono - self.suspended, now.wall);
+        let clocks_diverged = self.effects.envelope.check_clocks(now.mono, now.wall);
         // Report a pause on the first call after it. Otherwise a packet could be handled against timers that ran on during it.
         if late > PAUSE_THRESHOLD {
             self.pause_reported_at = now.mono;

@@ -96,6 +96,12 @@ impl Encryption {
         renews
     }
 
+    pub(crate) fn note_suspend(&mut self, span: Duration) {
+        if let Some((monotonic, _)) = &mut self.clocks {
+            *monotonic = *monotonic + span;
+        }
+    }
+
     /// Starts a new local session, which invalidates all packets captured for earlier ones.
     fn renew(&mut self) {
         self.stats.renewed += 1;

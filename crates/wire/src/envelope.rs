@@ -95,6 +95,13 @@ impl Envelope {
         self.encryption.as_mut().is_some_and(|encryption| encryption.check_clocks(now, wall))
     }
 
+    /// Leaves a suspend of the machine out of the monotonic time that [`check_clocks`](Self::check_clocks) compares.
+    pub fn note_suspend(&mut self, span: std::time::Duration) {
+        if let Some(encryption) = &mut self.encryption {
+            encryption.note_suspend(span);
+        }
+    }
+
     fn active(&self) -> Option<&Encryption> {
         self.encryption.as_deref().filter(|s| s.mode().is_some())
     }
