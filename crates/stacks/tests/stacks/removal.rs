@@ -4,6 +4,7 @@
 use crate::cluster::world::lossy_udp;
 use crate::cluster::{MS, SECOND};
 use crate::service_world::{hosts, settled, start};
+use bruit_proto::Peers;
 use bruit_sim::{World, id, name};
 use bruit_stacks::history::Operation;
 use bruit_stacks::swim::Status;
@@ -40,8 +41,9 @@ fn a_thousand_prunes_reach_every_member_despite_loss_and_a_partition() {
         let job = world.add();
         start(&mut world, job);
         world.run(200 * MS);
+        world.run_until(30 * SECOND, |world| world.protocol(job).swim().len() >= SERVERS).expect("the job joins");
         world.command(job, |full, cx| full.leave(cx));
-        world.run(100 * MS);
+        world.run_until(10 * SECOND, |world| status(world, 0, job) == Some(Status::Left)).expect("the leave arrives");
         world.kill(job);
     }
     world.run(10 * SECOND);

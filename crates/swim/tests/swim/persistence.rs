@@ -110,6 +110,7 @@ fn restored_members_are_unlisted_after_the_tombstone_time_and_stay_missing() {
     let config = Config { tombstone: secs(1200), ..Config::of(Profile::Lan) };
     let mut c = enable_persistence(Cluster::of(3, 12, config), 3);
     c.h.kill(3);
+    c.h.run(secs(30));
     for generation in 0..5 {
         c.restart_from_disk(1);
         assert_eq!(c.sees(1, 3), Some(Status::Dead), "a node without peers lists all that it misses");
