@@ -62,7 +62,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: bruit
-          image: localhost/bruit:0.3.0
+          image: localhost/bruit:0.4.0
           securityContext:
             allowPrivilegeEscalation: false
             capabilities:
