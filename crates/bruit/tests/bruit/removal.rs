@@ -1,6 +1,6 @@
 //! Pruning all members that have left.
 
-use crate::nodes::{address, join, named, start};
+use crate::nodes::{join, named, start};
 use crate::simulation::in_simulation;
 use bruit::{CallError, Node, Operation};
 use std::time::Duration;
