@@ -279,6 +279,11 @@ impl Swim {
         self.active.isolation.isolated
     }
 
+    /// Returns whether the last probe failed without a response from any peer. Any member that is listed as alive may then be gone.
+    pub fn is_unanswered(&self) -> bool {
+        self.probe.unanswered > 0
+    }
+
     /// Returns whether the node has begun or completed a leave.
     pub fn is_leaving(&self) -> bool {
         self.active.leave.is_some()

@@ -191,6 +191,14 @@ fn hundreds_of_fleets_pass() {
     assert_fleets_pass(41, 200);
 }
 
+/// Each of these seeds once exposed a bug.
+#[test]
+fn regression_fleets_pass() {
+    for seed in [10028, 10144, 10819, 10942, 11117] {
+        assert_fleets_pass(seed, 1);
+    }
+}
+
 #[test]
 fn a_fleet_is_replayed_exactly() {
     assert_eq!(lifecycle::Verdict { timeline: Vec::new(), ..fleet::replay(1) }, fleet::verify(1));

@@ -80,9 +80,10 @@ impl Evidence {
 
     fn wait_after_restart(&self, absence: &Absence) -> Option<Wait> {
         let has_lost_none = absence.lost.is_empty();
+        let has_everyone = has_lost_none && self.wait_for_seeds().is_none() && !self.listening.has(Reason::MemberList);
         match self.confirmation {
             Some(Standing::Member) if has_lost_none || !self.listening.has(Reason::HiddenMembers) => None,
-            Some(Standing::Unconfirmed) if has_lost_none && self.wait_for_seeds().is_none() => None,
+            Some(Standing::Unconfirmed) if has_everyone => None,
             _ if self.listening.has(Reason::Confirmation) => Some(Wait::Confirmation),
             _ if self.listening.has(Reason::Callers) => Some(Wait::Listening),
             _ if self.seeds.has_missing && mutant("returning nodes wait for the seed") => Some(Wait::Seeds),
@@ -132,6 +133,7 @@ mod tests {
                 "witness-agrees" => evidence.confirmation = Some(Standing::Unconfirmed),
                 "listens" => evidence.listening = evidence.listening.with(Reason::Callers),
                 "called" => evidence.listening = evidence.listening.with(Reason::Confirmation),
+                "member-answered" => evidence.listening = evidence.listening.with(Reason::MemberList),
                 "still-calling" => evidence.listening = evidence.listening.with(Reason::HiddenMembers),
                 "unresolved" => evidence.seeds = SeedEvidence { is_unresolved: true, are_silent: true, ..evidence.seeds },
                 "silent-seeds" => evidence.seeds = SeedEvidence { has_missing: true, are_silent: true, ..evidence.seeds },
@@ -176,6 +178,7 @@ mod tests {
             (&crashed, "witness-agrees listens", Some(Wait::Listening)),
             (&crashed, "witness-agrees silent-seeds expects-3", None),
             (&stopped_last, "witness-agrees listens", None),
+            (&stopped_last, "witness-agrees called member-answered", Some(Wait::Confirmation)),
             (&stopped_last, "silent-seeds", None),
             (&stopped_last, "expects-3", None),
             (&stopped_last, "silent-seeds expects-3", Some(Wait::Members)),

@@ -51,6 +51,8 @@ impl Lifecycle {
         match self.link {
             Link::CutOff(..) if self.link.has_lost(peer) => self.listening.await_other_lost_members(now),
             Link::Returning(..) | Link::Stranded(..) if self.link.has_lost(peer) => self.listening.restart(now),
+            // The network or DNS may have been down until now, for the rest of its cluster too.
+            Link::Stranded(..) if is_first => self.listening.restart(now),
             Link::Founder { is_joining: true, .. } => self.listening.restart(now),
             Link::New(_) if is_first => self.listening.on_first_peer(now),
             _ => {}

@@ -21,6 +21,8 @@ pub(super) enum Reason {
     HiddenMembers,
     /// The confirmation of a cluster that has just called or answered.
     Confirmation,
+    /// The list of a member that has just answered. Returning nodes do not know who has joined it in their absence.
+    MemberList,
     /// The cluster of an unknown node that has pinged this one.
     Stranger,
 }
@@ -110,6 +112,11 @@ impl Listening {
     /// Notes that a cluster is running and knows of this node.
     pub(super) fn on_called(&mut self, now: Time) {
         self.set(Reason::Confirmation, now + LISTEN_TIME);
+    }
+
+    pub(super) fn on_answer_of_member(&mut self, now: Time) {
+        self.on_called(now);
+        self.set(Reason::MemberList, now + LISTEN_TIME);
     }
 
     /// Notes that a new node was pinged by one that is not a live member, and so has known an earlier process at this address.

@@ -1,7 +1,7 @@
 //! Asks other nodes where they stand, calls the seeds that are missing, and answers such probes.
 //!
-//! A member whose seeds are all live sends nothing. A probe that gets no answer is repeated over TCP as well, so that it reaches
-//! a node behind a firewall that blocks one of the two transports.
+//! A member whose seeds are all live and whose peers answer sends nothing. A probe that gets no answer is repeated over TCP as
+//! well, so that it reaches a node behind a firewall that blocks one of the two transports.
 
 use super::link::Witness;
 use super::message::{Answer, Probe, Standing};
@@ -49,6 +49,7 @@ pub(super) struct Probes {
     unanswered_by_seed: BTreeMap<PeerId, u32>,
     pub(super) next_call: Time,
     calls: usize,
+    listed_calls: usize,
     /// The same for the calls to stored members.
     next_recall: Time,
     recalls: usize,
@@ -105,7 +106,7 @@ impl Lifecycle {
     pub(super) fn handle_answers(&mut self, cx: Cx<'_, '_>, swim: &Swim) {
         for (peer, Answer { token, standing, digest }) in std::mem::take(&mut self.probes.answers) {
             if standing == Standing::Member {
-                self.listening.on_called(cx.now);
+                self.listening.on_answer_of_member(cx.now);
             }
             if !swim.contains(peer) {
                 if token == 0 && (swim.is_missing(peer) || swim.member(peer).is_some()) {
@@ -194,9 +195,17 @@ impl Lifecycle {
         } else if cx.now >= self.probes.next_ask {
             self.ask(cx, swim);
         }
-        let calls = self.seeds.to_call(swim).next().is_some();
+        let misses_seeds = self.seeds.to_call(swim).next().is_some();
+        let doubts_seeds = swim.is_unanswered() && self.link.knows_cluster() && self.seeds.listed().next().is_some();
+        let calls = misses_seeds || doubts_seeds;
         if calls && cx.now >= self.probes.next_call {
-            self.call_missing_seeds(cx, swim);
+            self.probes.next_call = cx.now + CALL_INTERVAL;
+            if misses_seeds {
+                self.call_missing_seeds(cx, swim);
+            }
+            if doubts_seeds {
+                self.call_listed_seed(cx, swim);
+            }
         }
         self.probes.found.retain(|peer| !swim.contains(*peer));
         let recalls = self.misses_stored_members() || !self.probes.found.is_empty();
@@ -260,9 +269,20 @@ impl Lifecycle {
         self.probes.unanswered = self.probes.unanswered.saturating_add(1);
     }
 
+    /// Calls the address of one seed that is listed as live, unless the network is congested. A sole survivor takes minutes to probe
+    /// all members, while replacements at the addresses of its seeds listen only for seconds.
+    fn call_listed_seed(&mut self, cx: Cx<'_, '_>, swim: &Swim) {
+        let turn = self.probes.listed_calls % self.seeds.listed().count();
+        self.probes.listed_calls += 1;
+        if swim.slowdown() <= 1.0
+            && let Some(seed) = self.seeds.listed().nth(turn)
+        {
+            send(cx, seed.contact, Probe { token: seed.token, knows_cluster: true }, false);
+        }
+    }
+
     /// Calls the seeds that are not alive. One may have been rebuilt, and then knows nobody.
     fn call_missing_seeds(&mut self, cx: Cx<'_, '_>, swim: &Swim) {
-        self.probes.next_call = cx.now + CALL_INTERVAL;
         let is_member = self.link.phase() == Phase::Member;
         if is_member && cx.rng.below(swim.len() + 1) >= CALLERS {
             return;

@@ -179,6 +179,11 @@ impl Seeds {
         self.missing().chain(tracked.iter().filter(move |seed| seed.member.is_some_and(is_suspect)))
     }
 
+    /// Returns the seeds that are listed as live members.
+    pub(super) fn listed(&self) -> impl Iterator<Item = &Tracked> + Clone {
+        self.tracked.iter().filter(|seed| seed.member.is_some())
+    }
+
     pub(super) fn has_missing(&self) -> bool {
         !self.missing.is_empty()
     }

@@ -68,6 +68,21 @@ fn seed_that_is_rebuilt_at_once_is_found_with_long_probe_periods() {
 }
 
 #[test]
+fn a_sole_survivor_calls_its_seed_long_before_it_has_probed_it() {
+    for seed in 0..5 {
+        let mut agents = Agents::star(20, seed);
+        for i in 0..19 {
+            agents.cluster.world().unplug(i);
+        }
+        agents.cluster.run(secs(8));
+        agents.cluster.wipe(0);
+        agents.restart(0);
+        agents.cluster.run(Duration::from_millis(2_500));
+        assert!(agents.phase(0) == Phase::Searching || agents.cluster.members(0).len() > 1, "seed {seed}");
+    }
+}
+
+#[test]
 fn nodes_that_leave_together_do_not_wait_for_each_other() {
     let mut agents = Agents::star(2, 1);
     for i in 0..2 {

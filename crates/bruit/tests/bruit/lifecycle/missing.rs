@@ -130,6 +130,7 @@ fn a_node_that_was_cut_off_is_found_after_all_that_knew_it_were_replaced() {
 fn a_returning_node_does_not_miss_members_whose_leave_only_the_history_shows() {
     let mut agents = three_of_five(1, 1);
     agents.cluster.world().unplug(0);
+    agents.cluster.run(secs(30));
     for (old, new) in [(1, 3), (2, 4)] {
         agents.cluster.leave(old);
         agents.cluster.run(secs(15));

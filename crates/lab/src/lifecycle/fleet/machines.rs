@@ -95,11 +95,12 @@ impl<'a> Fleet<'a> {
             (Origin::Image, _) => self.image(&[Write::SmokeTest, Write::CleanUp]),
             (Origin::Stray, _) => self.image(&[Write::SmokeTest]),
             (Origin::OldCopy, _) => self.snapshot.clone(),
-            (Origin::Clone, Some(source)) => {
+            // The first write of a replica that has just joined may still be in flight.
+            (Origin::Clone, Some(source)) if Write::Original.is_in(self.run.hosts.stored_replica(source).table()) => {
                 self.run.log(|| format!("the disk of n{source} is cloned"));
                 self.run.back_up(source)
             }
-            (Origin::Clone, None) => return self.launch_at(address, Origin::Empty),
+            (Origin::Clone, _) => return self.launch_at(address, Origin::Empty),
             (Origin::Empty | Origin::Kept, _) => Backup::default(),
         };
         let node = self.run.add_node(address);
