@@ -19,6 +19,14 @@ fn wait_ends_when_all_members_have_the_event() {
 }
 
 #[test]
+fn an_event_of_an_agent_that_has_just_started_is_listed_when_the_command_returns() {
+    let machine = Machine::new();
+    let _a = machine.start("a", &[]);
+    assert_exit(&machine.run("event deploy --agent a"), 0);
+    assert_eq!(machine.json(&["event", "ls", "--agent", "a"])[0]["name"], "deploy");
+}
+
+#[test]
 fn wait_counts_only_addressed_members() {
     let (machine, _agents) = start_three(&[]);
     for group in [["--tag", "role=web"], ["--node", "[b]"], ["--node", "b*"], ["--node", "?"]] {

@@ -2,7 +2,8 @@
 
 use crate::at::At;
 use axum::Json;
-use bruit::{Coverage, DeliveryReport, Filter, Node};
+use bruit::lifecycle::Wait;
+use bruit::{Coverage, DeliveryReport, Filter};
 use bruit_api::bytes;
 use bruit_api::events::{NewEvent, SentEvent};
 use bruit_http::{Body, JsonResult, Problem, body_json};
@@ -25,10 +26,12 @@ pub(crate) async fn broadcast(At(node): At, body: Body) -> JsonResult<SentEvent>
             return Err(Problem::bad_request("`timeout_ms` requires `wait`"));
         }
         let id = node.event_to(group, &request.name, payload).await?;
+        // A new node holds the event while it listens for its cluster. The caller's next request must find it sent.
+        let status = node.wait_for_lifecycle(|status| !status.is_listening()).await?;
         return Ok(Json(SentEvent {
             name: request.name,
             id: id.to_string(),
-            warning: delay_warning(&node),
+            warning: status.wait.map(delay_warning),
             ..SentEvent::default()
         }));
     };
@@ -52,11 +55,6 @@ pub(crate) async fn broadcast(At(node): At, body: Body) -> JsonResult<SentEvent>
 }
 
 /// Explains why an event may not reach the cluster soon.
-fn delay_warning(node: &Node) -> Option<String> {
-    let status = node.lifecycle();
-    if status.is_listening() {
-        return None;
-    }
-    let wait = status.wait?;
-    Some(format!("the event stays in this agent's memory until the agent reaches its cluster: {wait} (see `bruit health`)"))
+fn delay_warning(wait: Wait) -> String {
+    format!("the event stays in this agent's memory until the agent reaches its cluster: {wait} (see `bruit health`)")
 }
