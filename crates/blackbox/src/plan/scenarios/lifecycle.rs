@@ -81,10 +81,14 @@ pub(super) fn turnover(script: &mut Script<'_>) {
     let mut order: Vec<Node> = script.nodes.iter().collect();
     script.rng.shuffle(&mut order);
     for batch in order.chunks(script.rng.usize(1..order.len())) {
+        let at = *order.iter().find(|node| !batch.contains(node)).expect("a batch leaves out a node");
         for &node in batch {
             script.steps.push(Step::Retire(node));
             script.each(NodeSet::of(node).intersection(script.disks), Wipe);
+            // With `ring_crash = "hold"`, a member that has left keeps its slots until it is removed.
+            script.inject(ForceLeave { at, node, prune: false });
         }
+        script.wait(500..1000);
         for &node in batch {
             script.inject(Rename(node));
             script.slow_down(node);
