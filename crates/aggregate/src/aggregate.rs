@@ -266,6 +266,7 @@ impl Aggregate {
         // A retransmitted request may be answered twice.
         if self.task_cx.has_assigned(id) {
             self.counters.late += 1;
+            self.task_cx.on_late_report(cx.peers.len());
         } else {
             self.counters.rejected += 1;
             cx.reject(from, "an answer to no question");

@@ -165,6 +165,14 @@ impl TaskContext {
         };
     }
 
+    /// Handles a report whose request has ended. If most of the `peers` have missed a deadline too, the round trip exceeds it and
+    /// cannot be measured. The estimate must rise all the same, or the retries would keep the link congested.
+    pub(crate) fn on_late_report(&mut self, peers: u32) {
+        if self.unresponsive.len() > (peers as usize / 2).max(self.config.fan_out as usize) {
+            self.sample_round_trip(self.tree_round_timeout());
+        }
+    }
+
     /// Clears a peer's unresponsive mark, because it has responded or its membership has changed.
     pub(crate) fn mark_responsive(&mut self, peer: PeerId) {
         self.unresponsive.remove(&peer);
