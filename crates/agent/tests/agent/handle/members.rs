@@ -91,7 +91,8 @@ fn restarted_agent_that_has_not_met_its_cluster_reports_no_failures() {
     let machine = Machine::new();
     let (a, at) = machine.start("a", &[]);
     let (b, seed) = machine.start("b", &["--join", &at]);
-    machine.wait_for_status("a", "b", "alive");
+    // Unless `b` is a member by the time that its seed is gone, it keeps searching, and so does any agent that joins it.
+    assert_exit(&machine.bruit(&["wait", "--agent", "b"]), 0);
     let handler = Process::handle(&machine, &[MEMBERS], &ECHO);
     handler.wait_for_output("member-join a b\n");
     b.signal("-STOP");
