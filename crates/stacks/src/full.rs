@@ -49,7 +49,7 @@ impl Full {
         let history = History::new(me, session, history, &restored.part::<at::Own<Full>>());
         let mut full = Beside::with(seed, core, history, None).with_default_lifecycle(restored);
         full.add_host(CatchUp);
-        full.add_host(RecordedRemovals);
+        full.add_host(RecordedRemovals::default());
         full
     }
 

@@ -4,45 +4,79 @@
 //! members. The history does reach them, so each node also applies the removals that it learns from there.
 
 use crate::beside::Host;
-use crate::{Full, FullEvent};
+use crate::core::CoreWiring;
+use crate::{Event, Full, FullEvent};
 use bruit_history::{self as history, Entry, Operation};
-use bruit_proto::{Context, Duration, PeerId};
+use bruit_proto::{Change, Context, Duration, PeerId};
 use bruit_swim::{Member, Refused, Status};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Applies the force-leaves and prunes that other nodes have recorded, and the leaves that this node missed while it was down.
-pub(crate) struct RecordedRemovals;
+/// Applies the force-leaves and prunes that other nodes have recorded, and the leaves that this node has missed.
+#[derive(Default)]
+pub(crate) struct RecordedRemovals {
+    /// The members that this node still lists as live, although the history says that they are gone. A live member can refute
+    /// that, so an entry takes effect only when its member is declared dead. The member table bounds the map.
+    pending: BTreeMap<PeerId, PendingRemoval>,
+}
+
+struct PendingRemoval {
+    /// The member's incarnation when the entry arrived. A restart or a refutation raises it.
+    incarnation: u64,
+    prune: bool,
+}
 
 impl Host<Full> for RecordedRemovals {
     fn on_event(&mut self, full: &mut Full, cx: &mut Context<'_, Full>, event: &FullEvent) {
-        let FullEvent::Own(history::Event::Learned(entry)) = event else { return };
-        if !is_leave(entry) && entry.what != Operation::Prune {
-            return;
+        match event {
+            FullEvent::Own(history::Event::Learned(entry)) if is_leave(entry) || entry.what == Operation::Prune => {
+                self.on_entry(full, cx, entry);
+            }
+            FullEvent::Core(Event::Member { peer, change: Change::Down | Change::Left }) => {
+                if let Some(PendingRemoval { incarnation, prune }) = self.pending.remove(peer)
+                    && full.swim().member(*peer).is_some_and(|member| member.incarnation == incarnation)
+                {
+                    mark_left_locally(full, cx, *peer, prune);
+                }
+            }
+            _ => {}
         }
+    }
+}
+
+impl RecordedRemovals {
+    fn on_entry(&mut self, full: &mut Full, cx: &mut Context<'_, Full>, entry: &Entry) {
         let peer = PeerId::named(&entry.node);
         let Some(member) = full.swim().member(peer).or_else(|| full.swim().missing_member(peer)) else { return };
-        let is_removed = match (entry.what, member.status) {
-            (Operation::Prune, Status::Left) => true,
-            (Operation::Prune | Operation::ForceLeave, Status::Dead) => has_died_before(member, entry, cx),
-            _ => false,
+        if full.last_entry_about(&entry.node).is_none_or(|last| last.id != entry.id) {
+            return;
+        }
+        // A restart adds no entry, so the entry applies only if it is newer than what this node knows of the member. One that
+        // seems to lie in the future shows that the clocks differ by at least that much.
+        let age = Duration::from_millis(cx.wall.0.abs_diff(entry.at.0));
+        let is_silent = full.swim().has_been_silent(member, age, cx.now);
+        let prune = entry.what == Operation::Prune;
+        let is_removed = match member.status {
+            Status::Left => prune,
+            Status::Dead => entry.what != Operation::Leave && member.status_age(cx.now) > age,
+            Status::Alive | Status::Suspect => false,
         };
-        let is_last = || full.last_entry_about(&entry.node).is_some_and(|last| last.id == entry.id);
-        if is_removed && is_last() {
+        if is_removed {
             // This is refused only while the node leaves. Endpoint state replicates its own removals.
-            _ = full.in_core(cx, |core, cx| core.force_leave(cx, &entry.node, entry.what == Operation::Prune));
-        } else if member.is_restored() && is_last() {
+            _ = full.in_core(cx, |core, cx| core.force_leave(cx, &entry.node, prune));
+        } else if is_silent && member.is_live() {
+            self.pending.insert(peer, PendingRemoval { incarnation: member.incarnation, prune });
+        } else if is_silent {
+            mark_left_locally(full, cx, peer, prune);
+        } else if member.is_restored() {
             // The entry is newer than the data directory, and the members that saw the leave may all be gone.
             full.core.swim.note_stored_member_left(peer);
         }
     }
 }
 
-/// Returns whether `member` has been dead since before the request. Otherwise the member may have restarted,
-/// which adds no entry, and failed again.
-fn has_died_before(member: &Member, request: &Entry, cx: &Context<'_, Full>) -> bool {
-    // A request that seems to lie in the future shows that the clocks differ by at least that much.
-    let age = Duration::from_millis(cx.wall.0.abs_diff(request.at.0));
-    member.status_age(cx.now) > age
+fn mark_left_locally(full: &mut Full, cx: &mut Context<'_, Full>, peer: PeerId, prune: bool) {
+    full.with_swim(cx, |swim, cx| swim.note_missing_member_left(cx, peer, prune));
+    full.drain(cx);
 }
 
 fn is_leave(entry: &Entry) -> bool {
@@ -89,12 +123,12 @@ impl Full {
         Ok(())
     }
 
-    /// Completes the removal of all dead members. Marks those as left that are too old to be listed, and ends the wait of a
+    /// Completes the removal of all dead members. Force-leaves those that are too old to be listed, and ends the wait of a
     /// returning node whose seeds are silent. Returns the names of the members.
-    pub fn give_up_missing(&mut self, cx: &mut Context<'_, Self>) -> Vec<String> {
+    pub fn give_up_missing(&mut self, cx: &mut Context<'_, Self>, prune: bool) -> Vec<String> {
         let unlisted = self.swim().missing_members().filter(|member| self.swim().member(member.id()).is_none());
         let mut names: Vec<String> = unlisted.map(|member| member.name().to_owned()).collect();
-        names.retain(|name| self.force_leave(cx, name, false).is_ok());
+        names.retain(|name| self.force_leave(cx, name, prune).is_ok());
         self.give_up_silent_seeds(cx);
         names
     }

@@ -123,6 +123,11 @@ impl Swim {
         now < self.active.isolation.fresh_from
     }
 
+    /// Returns whether the last sign of life from `member` may be older than the last long pause of the local node.
+    pub(crate) fn predates_long_pause(&self, member: &crate::Member) -> bool {
+        member.heard < self.active.isolation.fresh_from
+    }
+
     pub(crate) fn maintain(&mut self, cx: &mut Context<'_, Self>) {
         if cx.now < self.maintenance.at {
             return;

@@ -140,6 +140,20 @@ impl Swim {
         }
     }
 
+    /// Returns whether the local node has had no sign of life from `member` for longer than `span`, or since its own long pause.
+    pub fn has_been_silent(&self, member: &Member, span: Duration, now: Time) -> bool {
+        let silence = if member.is_restored() { member.status_age(now) } else { now.since(member.heard) };
+        silence > span || self.predates_long_pause(member)
+    }
+
+    /// Lists a missing member as left, because the process that this node knew has left. This is not gossiped: other nodes may be
+    /// missing a later process of that name.
+    pub fn note_missing_member_left(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, prune: bool) {
+        let Some(incarnation) = self.missing_member(peer).map(|member| member.incarnation) else { return };
+        self.promote_absent(peer, prune);
+        self.mark_left(cx, None, peer, incarnation, (self.active.clock.now(), prune));
+    }
+
     /// Adds a member that is not in the table, or completes what is known about it.
     pub(crate) fn add_absent(&mut self, cx: &mut Context<'_, Self>, missing: MissingMember, cause: Cause) {
         let peer = missing.record.id();

@@ -14,6 +14,9 @@
 //!
 //! If less than a third of the members answer, the suspicions are not gossiped, because gossip could deliver one and lose its
 //! refutation. Each survivor then collects its own evidence. A survey uses only messages that every release answers.
+//!
+//! A long pause of the local node also starts a survey, which visits every member that has been silent since. The other nodes may
+//! have forgotten those that are gone, so no sync would report them.
 
 mod check;
 
@@ -155,7 +158,7 @@ impl Swim {
         self.active.survey.as_ref()?.step_at
     }
 
-    /// Starts a survey, or continues the current one, after a probe whose helpers were silent too.
+    /// Starts a survey, or continues the current one.
     pub(crate) fn start_survey(&mut self, cx: &mut Context<'_, Self>) {
         match self.survey_mut() {
             Some(survey) if survey.has_work() => survey.extend_search(MIN_BATCH, cx.now),
@@ -203,7 +206,7 @@ impl Swim {
             self.continue_check(cx, check, &helpers);
         }
         if survey.finds_most_alive() {
-            survey.queue.clear();
+            survey.queue.retain(|peer| self.members.get(*peer).is_some_and(|member| self.predates_long_pause(member)));
         }
         self.start_batch(cx, &mut survey);
         if survey.has_work() || self.active.suspicions.has_surveyed() {

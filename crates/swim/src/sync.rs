@@ -143,8 +143,7 @@ impl Swim {
     /// Returns whether `member` may be sent in a sync: it is live, and was seen within half the tombstone time and after any
     /// long local pause.
     pub(crate) fn may_sync(&self, member: &Member, now: Time) -> bool {
-        let seen_recently =
-            member.heard >= self.active.isolation.fresh_from && now.since(member.heard) < self.config.tombstone / 2;
+        let seen_recently = !self.predates_long_pause(member) && now.since(member.heard) < self.config.tombstone / 2;
         let fresh = member.id() == self.id() || seen_recently;
         member.is_live() && (fresh || mutant("sync passes on an old alive"))
     }

@@ -52,9 +52,9 @@ impl Node {
         }
         let extensions = Arc::clone(&self.extensions);
         let give_up = move |full: &mut Full, cx: &mut Context<'_, Full>| {
-            let names = full.give_up_missing(cx);
+            let names = full.give_up_missing(cx, prune);
             for name in &names {
-                remove(full, cx, &extensions, name, prune)?;
+                notify_features(full, cx, &extensions, name)?;
             }
             Ok::<_, CallError>(names)
         };
@@ -106,5 +106,9 @@ fn remove(
     prune: bool,
 ) -> Result<(), CallError> {
     full.force_leave(cx, name, prune)?;
+    notify_features(full, cx, extensions, name)
+}
+
+fn notify_features(full: &mut Full, cx: &mut Context<'_, Full>, extensions: &Extensions, name: &str) -> Result<(), CallError> {
     extensions.iter().try_for_each(|extension| extension.on_force_leave(full, cx, PeerId::named(name)))
 }

@@ -143,7 +143,7 @@ impl Run {
         for member in self.truth.nodes().filter(is_dead).collect::<Vec<_>>() {
             self.force_leave(node, member);
         }
-        for member in self.hosts.command(node, |full, cx| full.give_up_missing(cx)) {
+        for member in self.hosts.command(node, |full, cx| full.give_up_missing(cx, false)) {
             self.record_removal(node, number(&member));
         }
         self.truth.process_mut(node).has_given_up = true;

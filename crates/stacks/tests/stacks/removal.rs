@@ -1,14 +1,16 @@
-//! The removal of many members at once reaches every node.
+//! Leaves and removals reach every node, however many there are and however long a node was away.
 #![cfg(feature = "state")]
 
-use crate::cluster::world::lossy_udp;
+use crate::cluster::world::{Hosts, lossy_udp};
 use crate::cluster::{MS, SECOND};
 use crate::service_world::{hosts, settled, start};
-use bruit_proto::Peers;
+use bruit_proto::{Duration, Peers};
 use bruit_sim::{World, id, name};
 use bruit_stacks::history::Operation;
+use bruit_stacks::lifecycle::{self, Departure};
 use bruit_stacks::swim::Status;
 use bruit_stacks::{Full, state};
+use std::sync::Arc;
 
 const SERVERS: u32 = 5;
 
@@ -93,4 +95,84 @@ fn a_late_entry_does_not_remove_a_member_that_has_failed_since() {
     world.run(30 * SECOND);
     assert_eq!(world.protocol(1).history().log().len(), 1);
     assert_eq!(status(&world, 1, 4), Some(Status::Dead));
+}
+
+/// How long the nodes of [`forgetful_cluster`] list a member that is gone.
+const TOMBSTONE: Duration = Duration::from_secs(120);
+
+fn forgetful_cluster(n: u32, seed: u64) -> World<Full> {
+    let mut world = Hosts::encrypted(n, seed).build(|mut process| {
+        Arc::make_mut(&mut process.config.swim).tombstone = TOMBSTONE;
+        let mut config = lifecycle::Config::default();
+        config.has_seeds = process.index != 0;
+        process.stateful().with_lifecycle(config, Box::new(drop))
+    });
+    for i in 0..n {
+        start(&mut world, i);
+    }
+    world.run(15 * SECOND);
+    world
+}
+
+fn leave(world: &mut World<Full>, i: u32) {
+    world.command(i, |full, cx| {
+        full.depart(cx, Departure { handover: None, stays_on_failure: false, requester: "operator".into() })
+    });
+    world.run(5 * SECOND);
+    world.unplug(i);
+}
+
+fn missing(world: &World<Full>, at: u32) -> Vec<&str> {
+    world.protocol(at).swim().missing_members().map(|member| member.name()).collect()
+}
+
+#[test]
+fn a_node_that_wakes_soon_learns_which_forgotten_members_have_left_and_which_have_failed() {
+    for seed in 0..3 {
+        let mut world = forgetful_cluster(30, seed);
+        world.suspend(1);
+        world.run(30 * SECOND);
+        leave(&mut world, 2);
+        world.unplug(3);
+        world.unplug(4);
+        world.run(30 * SECOND);
+        remove(&mut world, Operation::ForceLeave, &[name(3)]);
+        world.run(2 * TOMBSTONE);
+        world.wake(1);
+        world.run(15 * SECOND);
+        assert_eq!(world.protocol(1).swim().len(), 26, "seed {seed}");
+        assert_eq!(missing(&world, 1), [name(4)], "seed {seed}");
+    }
+}
+
+#[test]
+fn a_member_that_left_behind_a_long_partition_is_not_missing() {
+    let mut world = forgetful_cluster(6, 1);
+    world.partition(&[4, 5]);
+    world.run(30 * SECOND);
+    leave(&mut world, 2);
+    world.unplug(3);
+    world.run(2 * TOMBSTONE);
+    world.heal();
+    world.run(30 * SECOND);
+    for at in [0, 1, 4, 5] {
+        assert_eq!(missing(&world, at), [name(3)], "node {at}");
+    }
+}
+
+#[test]
+fn a_member_that_fails_after_a_restart_is_missing_although_its_last_entry_is_a_leave() {
+    let mut world = forgetful_cluster(5, 1);
+    world.suspend(1);
+    world.run(30 * SECOND);
+    leave(&mut world, 2);
+    start(&mut world, 2);
+    world.run(2 * TOMBSTONE);
+    world.wake(1);
+    world.run(15 * SECOND);
+    world.unplug(2);
+    world.run(30 * SECOND);
+    for at in [0, 1, 3, 4] {
+        assert_eq!(missing(&world, at), [name(2)], "node {at}");
+    }
 }
