@@ -80,7 +80,9 @@ impl Evidence {
 
     fn wait_after_restart(&self, absence: &Absence) -> Option<Wait> {
         let has_lost_none = absence.lost.is_empty();
-        let has_everyone = has_lost_none && self.wait_for_seeds().is_none() && !self.listening.has(Reason::MemberList);
+        // A cloned or restored disk does not list every member that runs.
+        let may_lack_members = self.listening.has(Reason::HiddenMembers) || self.listening.has(Reason::MemberList);
+        let has_everyone = has_lost_none && self.wait_for_seeds().is_none() && !may_lack_members;
         match self.confirmation {
             Some(Standing::Member) if has_lost_none || !self.listening.has(Reason::HiddenMembers) => None,
             Some(Standing::Unconfirmed) if has_everyone => None,
@@ -99,9 +101,14 @@ impl Evidence {
     fn wait_while_cut_off(&self, absence: &Absence) -> Option<Wait> {
         // No witness can exist for the failure of the only peer, and a crash is the likelier cause.
         let has_lost_only_peer = self.peers == 0 && absence.lost.len() == 1;
-        let has_witness = self.confirmation.is_some() && !self.listening.has(Reason::Callers);
-        let is_confirmed = absence.lost.is_empty() || has_lost_only_peer || has_witness;
-        (self.fails_several_peers() || !is_confirmed).then_some(Wait::Members)
+        let has_witness = self.confirmation.is_some();
+        let is_confirmed = if self.listening.has(Reason::Callers) {
+            // A lost member has just returned. The others may follow, and so may members that have joined meanwhile.
+            absence.lost.is_empty() && has_witness
+        } else {
+            absence.lost.is_empty() || has_witness
+        };
+        (self.fails_several_peers() || !(is_confirmed || has_lost_only_peer)).then_some(Wait::Members)
     }
 
     /// Returns whether the probes of several peers fail. If there is only one, it is as likely to be at fault as this node.
@@ -161,6 +168,7 @@ mod tests {
         let member = Link::Member { is_isolation_outdated: false };
         let lost_one = after(member.clone(), Input::Vanished(PeerId(1)));
         let lost_two = after(lost_one.clone(), Input::Vanished(PeerId(2)));
+        let reunited = after(lost_one.clone(), Input::Up(PeerId(1)));
         for (link, facts, wait) in [
             (&new, "", None),
             (&new, "listens", Some(Wait::Listening)),
@@ -179,6 +187,7 @@ mod tests {
             (&crashed, "witness-agrees silent-seeds expects-3", None),
             (&stopped_last, "witness-agrees listens", None),
             (&stopped_last, "witness-agrees called member-answered", Some(Wait::Confirmation)),
+            (&stopped_last, "witness-agrees listens still-calling", Some(Wait::Listening)),
             (&stopped_last, "silent-seeds", None),
             (&stopped_last, "expects-3", None),
             (&stopped_last, "silent-seeds expects-3", Some(Wait::Members)),
@@ -189,6 +198,9 @@ mod tests {
             (&member, "isolated 2-peers", Some(Wait::Members)),
             (&lost_one, "", None),
             (&lost_one, "2-peers", Some(Wait::Members)),
+            (&reunited, "2-peers listens", Some(Wait::Members)),
+            (&reunited, "2-peers listens member-agrees", None),
+            (&reunited, "2-peers", None),
             (&lost_two, "", Some(Wait::Members)),
             (&lost_two, "2-peers witness-agrees", None),
             (&lost_two, "2-peers witness-agrees listens", Some(Wait::Members)),

@@ -49,7 +49,10 @@ impl Lifecycle {
         let is_first = !std::mem::replace(&mut self.has_met_peer, true);
         self.listening.on_member_up(peer, now);
         match self.link {
-            Link::CutOff(..) if self.link.has_lost(peer) => self.listening.await_other_lost_members(now),
+            Link::CutOff(..) if self.link.has_lost(peer) => {
+                self.listening.await_other_lost_members(now);
+                self.probes.ask_now();
+            }
             Link::Returning(..) | Link::Stranded(..) if self.link.has_lost(peer) => self.listening.restart(now),
             // The network or DNS may have been down until now, for the rest of its cluster too.
             Link::Stranded(..) if is_first => self.listening.restart(now),

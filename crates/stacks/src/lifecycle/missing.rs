@@ -5,8 +5,9 @@
 //!   MissingDigest, with its answer to a probe              ->
 //!                                                          <-   MissingRequest, on a stream
 //!   MissingList                                            ->
-//!                                                               calls them, if the other node needs a witness
-//!   if enough nodes have met, it is a member again         <-   MissingConfirmed, if none has answered
+//!                                                               calls them, if the other node is cut off and has
+//!                                                               met enough nodes
+//!   is a member again                                      <-   MissingConfirmed, if none has answered
 //! ```
 //!
 //! A cluster without missing members sends none of these messages.
@@ -114,7 +115,13 @@ impl Lifecycle {
         if self.is_searching() {
             return None;
         }
-        Some(Extension::MissingDigest { missing: swim.missing_digest()?, needs_witness: self.link.phase() == Phase::CutOff })
+        // The result of earlier calls could be outdated by the time that it counts.
+        let needs_witness = self.link.phase() == Phase::CutOff && self.has_met_enough_nodes(swim);
+        Some(Extension::MissingDigest { missing: swim.missing_digest()?, needs_witness })
+    }
+
+    fn has_met_enough_nodes(&self, swim: &Swim) -> bool {
+        self.count_nodes(swim) >= self.config.bootstrap_expect
     }
 
     pub(crate) fn on_missing_offer(&mut self, cx: Cx<'_, '_>, swim: &Swim, offer: Offer) {
@@ -159,7 +166,7 @@ impl Lifecycle {
 
     /// Handles a newcomer's report that it has not reached this node's missing members either. `live` is the digest of its members.
     pub(crate) fn on_missing_confirmed(&mut self, swim: &Swim, peer: PeerId, live: u32) {
-        if self.count_nodes(swim) >= self.config.bootstrap_expect && !mutant("newcomer is never a witness") {
+        if self.has_met_enough_nodes(swim) && !mutant("newcomer is never a witness") {
             self.on_witness(Witness { peer, standing: Standing::New { clearance: 0 }, digest: live }, swim);
         }
     }
