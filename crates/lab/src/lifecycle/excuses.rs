@@ -114,10 +114,11 @@ impl Truth {
         let pair = [self.process(a), self.process(b)];
         let is_ready_before = pair.iter().all(|process| process.ready_since.is_some_and(|ready| ready <= since));
         let served_apart = is_ready_before || pair.iter().any(|process| process.has_second_database && process.started < since);
-        // A node that starts during a reunion joins one of its sides.
-        let joins_a_side = self.reunited_at.is_some_and(|reunion| {
-            at < reunion + REUNION_TIME && pair.iter().any(|process| process.started + REUNION_TIME > reunion)
-        });
+        // An autoscaler also starts nodes during a reunion, which join one of its sides.
+        let joins_a_side = self.setup.is_fleet()
+            && self.reunited_at.is_some_and(|reunion| {
+                at < reunion + REUNION_TIME && pair.iter().any(|process| process.started + REUNION_TIME > reunion)
+            });
         (served_apart || joins_a_side) && at < since + REUNION_TIME
     }
 
@@ -144,7 +145,8 @@ impl Truth {
     pub(super) fn excuse_missing_owner(&self, node: u32, member: u32, now: Duration) -> Option<Excuse> {
         let is_partitioned =
             self.contact_since(node, member).is_none_or(|since| since > self.process(node).started && now < since + REUNION_TIME);
-        let has_had_ring = !self.process(node).is_blank() || self.process(node).ready_since.is_some();
+        // In a fleet, a node is also cut off long after it has joined with an empty disk.
+        let has_had_ring = !self.process(node).is_blank() || (self.setup.is_fleet() && self.process(node).ready_since.is_some());
         self.excuse_omission(node, member, now).or((is_partitioned && has_had_ring).then_some(Excuse::PartitionSide))
     }
 

@@ -5,8 +5,10 @@ use crate::check::Invariant::{self, N1, N2, N3, N4, N5, N6};
 use crate::check::Violation;
 use bruit_sim::runner;
 
-/// Each mutant must be caught with one of this many seeds. Some show in only one run of forty.
-const MAX_RUNS: u64 = 500;
+/// A mutant must be caught in its scenario with one of this many seeds.
+const MAX_RUNS: u64 = 50;
+/// The same for fleets, of which only some have the episode in which a mutant shows.
+const MAX_FLEETS: u64 = 500;
 
 /// A bug that can be injected into a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,7 +73,8 @@ fn test(mutant: Mutant, first_seed: u64) -> Outcome {
         fleet::NAME => fleet::verify(seed),
         scenario => verify(&scenario.parse().expect("the identifier is valid"), seed),
     };
-    for run in 0..MAX_RUNS {
+    let max_runs = if mutant.scenario == fleet::NAME { MAX_FLEETS } else { MAX_RUNS };
+    for run in 0..max_runs {
         let seed = first_seed.wrapping_add(run);
         bruit_proto::plant(mutant.name);
         let violation = verify(seed).violation;
@@ -81,5 +84,5 @@ fn test(mutant: Mutant, first_seed: u64) -> Outcome {
             return Outcome { mutant, runs: run + 1, caught: violation };
         }
     }
-    Outcome { mutant, runs: MAX_RUNS, caught: None }
+    Outcome { mutant, runs: max_runs, caught: None }
 }

@@ -21,6 +21,13 @@ pub(super) struct Setup {
     pub(super) retention: Option<Duration>,
 }
 
+impl Setup {
+    /// Returns whether the run is a fleet's life. Only those shorten the retention.
+    pub(super) fn is_fleet(self) -> bool {
+        self.retention.is_some()
+    }
+}
+
 /// What is on the disk with which a process starts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Origin {
