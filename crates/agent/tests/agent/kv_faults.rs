@@ -234,13 +234,13 @@ fn restoring_old_backup_resurrects_nothing() {
 }
 
 /// Returns the `LD_PRELOAD` value for libfaketime, which shifts the wall clock of a process.
-fn faketime() -> String {
+pub(crate) fn faketime() -> String {
     require(&[("faketime", "faketime")]);
     run(Command::new("faketime").args(["-m", "-f", "+0", "printenv", "LD_PRELOAD"])).expect("faketime runs").trim().to_owned()
 }
 
 /// Starts an agent whose wall clock is shifted by `offset`, in the format of faketime(1).
-fn start_with_clock_offset(machine: &Machine, name: &str, offset: &str, library: &str, extra_args: &[&str]) -> Agent {
+pub(crate) fn start_with_clock_offset(machine: &Machine, name: &str, offset: &str, library: &str, extra_args: &[&str]) -> Agent {
     let bind = address();
     let args = [&["agent", "--node", name, "--bind", &bind, "--profile", "local"], extra_args].concat();
     let mut command = machine.command(&args);

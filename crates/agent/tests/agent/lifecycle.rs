@@ -34,6 +34,7 @@ fn agents_join_crash_rejoin_and_leave() {
     assert_exit(&machine.bruit(&["force-leave", "c", "--prune", "--agent", "a"]), 0);
     assert_exit(&machine.bruit(&["members", "c", "--agent", "a"]), 6);
     assert_exit(&machine.bruit(&["force-leave", "nobody", "--agent", "a"]), 6);
+    assert_stderr(&machine.run("force-leave a --agent a"), 6, &["is this agent", "`bruit leave`"]);
 }
 
 /// A typo such as web-1 for web-11 must not remove a live member. A member that has just been killed is removed immediately.

@@ -2,6 +2,7 @@
 
 use crate::encryption::first_key;
 use crate::http::post;
+use crate::kv_faults::{faketime, start_with_clock_offset};
 use crate::machine::{Agent, Machine, assert_exit, assert_stderr, text};
 use crate::{share, wait};
 use serde_json::{Value, json};
@@ -203,6 +204,33 @@ fn a_dead_member_blocks_an_agent_that_joined_later_until_that_removes_it() {
     assert!(String::from_utf8_lossy(&stopped.stderr).contains("b is dead"), "{stopped:?}");
     assert_exit(&machine.bruit(&["force-leave", "--dead", "--agent", "c"]), 0);
     machine.wait_for_status("a", "b", "left");
+}
+
+#[test]
+#[ignore = "needs faketime"]
+fn a_member_that_died_too_long_ago_to_be_listed_blocks_the_rotation() {
+    let library = faketime();
+    let cluster = Cluster::new();
+    let machine = &cluster.machine;
+    let a = cluster.start("a");
+    let b = cluster.start("b");
+    cluster.await_members(&["a", "b"], 2);
+    b.stop("-KILL");
+    machine.wait_for_status("a", "b", "dead");
+    a.stop("-TERM");
+
+    let start_later = |name: &str, args: &[&str]| {
+        let common = ["--key-file", &cluster.key_file, "--data-dir", &machine.path(name)];
+        start_with_clock_offset(machine, name, "+3d", &library, &[&common, args].concat())
+    };
+    let _a = start_later("a", &[]);
+    machine.wait_for_status("a", "b", "dead");
+    let _c = start_later("c", &["--join", &machine.address_of("a")]);
+    cluster.await_members(&["a", "c"], 2);
+    assert_exit(&machine.run("members b --agent a"), 6);
+    assert_eq!(obstacles(&cluster.rotate_despite("b", &["--agent", "a"]).1), ["b dead"]);
+    assert_exit(&machine.run("force-leave --prune --dead --agent a"), 0);
+    assert_eq!(cluster.rotate(&["--agent", "a"])["members"], 2);
 }
 
 #[test]

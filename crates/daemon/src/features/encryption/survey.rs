@@ -114,9 +114,9 @@ async fn assess(agent: &Agent, replies: &mut BTreeMap<PeerId, Reply>) -> Result<
 /// Describes an obstacle and its remedy.
 pub(super) fn obstacle(node: &str, reason: Reason, reply: Option<&Reply>) -> Obstacle {
     const REMEDY: &str = "start it; if it runs but lacks the new key, put that first in its key file and reload it; if it will not \
-                        return, remove it with `bruit force-leave --prune`";
+                        return, remove it with `bruit force-leave --prune NAME`";
     let detail = match reason {
-        Reason::Dead => format!("is dead or locked out: {REMEDY} (add `--dead` for all dead members)"),
+        Reason::Dead => format!("is dead or locked out: {REMEDY} (or `--prune --dead` for all dead members)"),
         Reason::Suspect => format!("is suspected to be dead or locked out: {REMEDY}"),
         Reason::Left => {
             "has left: start it, or if no member that has left will return, remove them all with `bruit force-leave --left`"

@@ -166,7 +166,11 @@ async fn force_leave(
     body: Body,
 ) -> JsonResult<ForcedLeave> {
     let ForceLeave { name, prune, force } = body_json(&body)?;
-    if !force && name != agent.node.name() && responds_to_ping(&agent.node, &name).await? {
+    if name == agent.node.name() {
+        let detail = format!("{name} is this agent, which can remove only other members: run `bruit leave` instead");
+        return Err(Problem::new(StatusCode::NOT_FOUND, ProblemCode::UnknownMember, detail));
+    }
+    if !force && responds_to_ping(&agent.node, &name).await? {
         let remedy =
             "run `bruit leave` on its machine for a graceful leave, or use --force (\"force\": true) to mark it as left anyway";
         return Err(Problem::new(
