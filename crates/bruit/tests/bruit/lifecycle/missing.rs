@@ -2,7 +2,6 @@
 
 use super::agents::{Agents, secs};
 use bruit::lifecycle::{Phase, Wait};
-use bruit::stacks::Full;
 use bruit::testkit::Links;
 use bruit::{Member, PeerId, Status};
 use std::time::Duration;
@@ -150,7 +149,7 @@ fn members_that_are_no_longer_listed_can_be_given_up() {
     agents.cluster.world().unplug(0);
     agents.cluster.run(secs(60));
     skip_two_days(&mut agents);
-    assert_eq!(agents.cluster.command(1, Full::give_up_missing), ["node-000"]);
+    assert_eq!(agents.cluster.command(1, |full, cx| full.give_up_missing(cx, false)), ["node-000"]);
     agents.cluster.run(secs(5));
     assert_eq!(agents.cluster.protocol(2).swim().missing_members().count(), 0);
 }
@@ -158,7 +157,7 @@ fn members_that_are_no_longer_listed_can_be_given_up() {
 #[test]
 fn the_node_that_stopped_last_does_not_resume_alone_while_its_seeds_are_silent() {
     let remedies: [fn(&mut Agents); 2] =
-        [|agents| agents.restart(0), |agents| _ = agents.cluster.command(2, Full::give_up_missing)];
+        [|agents| agents.restart(0), |agents| _ = agents.cluster.command(2, |full, cx| full.give_up_missing(cx, false))];
     for remedy in remedies {
         let mut agents = three_of_five(3, 1);
         for i in 0..3 {
