@@ -40,7 +40,7 @@ pub(super) enum Link {
     },
     /// The node's member list can be relied on.
     Member {
-        /// Whether the failed probes that membership still reports were those of peers that this node has given up.
+        /// Whether the failed probes that membership still reports date from before this node met its present peers.
         is_isolation_outdated: bool,
     },
     /// This process has been a member, but nobody confirms its member list.
@@ -177,7 +177,8 @@ impl Link {
                 Founder { is_joining: company.is_joining, is_overridden }
             }
             (link, Input::Confirmed(company)) => {
-                Member { is_isolation_outdated: company.is_isolated && (company.is_alone || link.is_isolation_outdated()) }
+                let concerns_former_peers = company.is_alone || !link.has_found_cluster() || link.is_isolation_outdated();
+                Member { is_isolation_outdated: company.is_isolated && concerns_former_peers }
             }
             (Founder { is_joining: true, .. }, Input::Up(_)) => Link::default(),
             (Founder { .. }, Input::Up(_)) => Member { is_isolation_outdated: false },
@@ -336,6 +337,7 @@ mod tests {
     fn isolation_from_peers_that_were_given_up_does_not_count_once_others_join() {
         let isolated = |is_alone| Input::Confirmed(Company { is_alone, is_isolated: true, ..WITH_PEERS });
         assert!(!member().next(isolated(false)).is_isolation_outdated());
+        assert!(Link::default().next(isolated(false)).is_isolation_outdated());
         let link = member().next(isolated(true)).next(isolated(false));
         assert!(link.is_isolation_outdated());
         assert!(!link.next(Input::Confirmed(WITH_PEERS)).is_isolation_outdated());
