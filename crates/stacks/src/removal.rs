@@ -53,7 +53,9 @@ impl RecordedRemovals {
         // A restart adds no entry, so the entry applies only if it is newer than what this node knows of the member. One that
         // seems to lie in the future shows that the clocks differ by at least that much.
         let age = Duration::from_millis(cx.wall.0.abs_diff(entry.at.0));
-        let is_silent = full.swim().has_been_silent(member, age, cx.now);
+        let silence = if member.is_restored() { member.status_age(cx.now) } else { cx.now.since(member.heard) };
+        // Only a leave shows that a silent member has stopped. An operator may remove one that runs behind a partition.
+        let is_newer = (entry.what == Operation::Leave && silence > age) || full.swim().predates_long_pause(member);
         let prune = entry.what == Operation::Prune;
         let is_removed = match member.status {
             Status::Left => prune,
@@ -63,9 +65,9 @@ impl RecordedRemovals {
         if is_removed {
             // This is refused only while the node leaves. Endpoint state replicates its own removals.
             _ = full.in_core(cx, |core, cx| core.force_leave(cx, &entry.node, prune));
-        } else if is_silent && member.is_live() {
+        } else if is_newer && member.is_live() {
             self.pending.insert(peer, PendingRemoval { incarnation: member.incarnation, prune });
-        } else if is_silent {
+        } else if is_newer {
             mark_left_locally(full, cx, peer, prune);
         } else if member.is_restored() {
             // The entry is newer than the data directory, and the members that saw the leave may all be gone.

@@ -124,7 +124,7 @@ impl Swim {
     }
 
     /// Returns whether the last sign of life from `member` may be older than the last long pause of the local node.
-    pub(crate) fn predates_long_pause(&self, member: &crate::Member) -> bool {
+    pub fn predates_long_pause(&self, member: &crate::Member) -> bool {
         member.heard < self.active.isolation.fresh_from
     }
 

@@ -140,12 +140,6 @@ impl Swim {
         }
     }
 
-    /// Returns whether the local node has had no sign of life from `member` for longer than `span`, or since its own long pause.
-    pub fn has_been_silent(&self, member: &Member, span: Duration, now: Time) -> bool {
-        let silence = if member.is_restored() { member.status_age(now) } else { now.since(member.heard) };
-        silence > span || self.predates_long_pause(member)
-    }
-
     /// Lists a missing member as left, because the process that this node knew has left. This is not gossiped: other nodes may be
     /// missing a later process of that name.
     pub fn note_missing_member_left(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, prune: bool) {

@@ -214,10 +214,12 @@ fn a_member_that_died_too_long_ago_to_be_listed_blocks_the_rotation() {
     let machine = &cluster.machine;
     let a = cluster.start("a");
     let b = cluster.start("b");
-    cluster.await_members(&["a", "b"], 2);
+    let c = cluster.start_with("c", &[]);
+    cluster.await_members(&["a", "b", "c"], 3);
     b.stop("-KILL");
     machine.wait_for_status("a", "b", "dead");
     a.stop("-TERM");
+    c.stop("-KILL");
 
     let start_later = |name: &str, args: &[&str]| {
         let common = ["--key-file", &cluster.key_file, "--data-dir", &machine.path(name)];
