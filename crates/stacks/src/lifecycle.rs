@@ -274,7 +274,8 @@ impl Protocol for Lifecycle {
         }
     }
 
-    fn on_pause(&mut self, cx: &mut Context<'_, Self>, _: Duration) {
+    fn on_pause(&mut self, cx: &mut Context<'_, Self>, lost: Duration) {
+        self.missing.on_pause(lost, cx.now);
         // A node that was paused has not listened.
         if self.is_searching() {
             self.listening.await_one_call(cx.now);

@@ -7,8 +7,8 @@ use crate::beside::Host;
 use crate::core::CoreWiring;
 use crate::{Event, Full, FullEvent};
 use bruit_history::{self as history, Entry, Operation};
-use bruit_proto::{Change, Context, Duration, PeerId};
-use bruit_swim::{Member, Refused, Status};
+use bruit_proto::{Change, Context, Duration, PeerId, Wall};
+use bruit_swim::{Member, MissingMember, Refused, Status};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Applies the force-leaves and prunes that other nodes have recorded, and the leaves that this node has missed.
@@ -28,7 +28,7 @@ struct PendingRemoval {
 impl Host<Full> for RecordedRemovals {
     fn on_event(&mut self, full: &mut Full, cx: &mut Context<'_, Full>, event: &FullEvent) {
         match event {
-            FullEvent::Own(history::Event::Learned(entry)) if is_leave(entry) || entry.what == Operation::Prune => {
+            FullEvent::Own(history::Event::Learned(entry)) if is_removal(entry) => {
                 self.on_entry(full, cx, entry);
             }
             FullEvent::Core(Event::Member { peer, change: Change::Down | Change::Left }) => {
@@ -50,9 +50,8 @@ impl RecordedRemovals {
         if full.last_entry_about(&entry.node).is_none_or(|last| last.id != entry.id) {
             return;
         }
-        // A restart adds no entry, so the entry applies only if it is newer than what this node knows of the member. One that
-        // seems to lie in the future shows that the clocks differ by at least that much.
-        let age = Duration::from_millis(cx.wall.0.abs_diff(entry.at.0));
+        // A restart adds no entry, so the entry applies only if it is newer than what this node knows of the member.
+        let age = entry_age(entry, cx.wall);
         let silence = if member.is_restored() { member.status_age(cx.now) } else { cx.now.since(member.heard) };
         // Only a leave shows that a silent member has stopped. An operator may remove one that runs behind a partition.
         let is_newer = (entry.what == Operation::Leave && silence > age) || full.swim().predates_long_pause(member);
@@ -85,7 +84,26 @@ fn is_leave(entry: &Entry) -> bool {
     matches!(entry.what, Operation::Leave | Operation::ForceLeave)
 }
 
+fn is_removal(entry: &Entry) -> bool {
+    is_leave(entry) || entry.what == Operation::Prune
+}
+
+/// An entry that seems to lie in the future shows that the clocks differ by at least that much, and counts as that old.
+fn entry_age(entry: &Entry, now: Wall) -> Duration {
+    Duration::from_millis(now.0.abs_diff(entry.at.0))
+}
+
 impl Full {
+    /// Takes over the missing members of another node, except those that have left or were removed since it lost them.
+    pub(crate) fn learn_missing(&mut self, cx: &mut Context<'_, Self>, mut list: Vec<MissingMember>) {
+        list.retain(|missing| {
+            let last = self.last_entry_about(missing.record.name());
+            !last.is_some_and(|entry| is_removal(entry) && missing.age > entry_age(entry, cx.wall))
+        });
+        self.with_swim(cx, |swim, cx| swim.learn_missing(cx, list));
+        self.drain(cx);
+    }
+
     /// Returns the sorted names of all members that [have left](Full::has_left).
     pub fn left_members(&self) -> Vec<String> {
         let mut last_entries = BTreeMap::new();

@@ -242,7 +242,7 @@ impl Swim {
         }
     }
 
-    fn remove_member(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
+    pub(crate) fn remove_member(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
         self.retire_tombstone(cx, peer);
         self.cease_probing(cx, peer);
         self.cancel_broadcast(peer);

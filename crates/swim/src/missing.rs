@@ -68,9 +68,11 @@ pub(crate) struct AbsentMembers {
     by_id: BTreeMap<PeerId, Absent>,
     /// The number of calls so far, which selects the next member.
     calls: u64,
+    /// The last missing member that turned out to be running.
+    last_reunited: Option<PeerId>,
 }
 
-bruit_kit::idle!(AbsentMembers { by_id: BTreeMap::new(), calls: 0 });
+bruit_kit::idle!(AbsentMembers { by_id: BTreeMap::new(), calls: 0, last_reunited: None });
 
 /// Returns which of `len` members, the most likely to return first, gets the call with the number `turn`. Every member has its
 /// turn, but the first ones have theirs soon however many follow. `len` must not be zero.
@@ -122,13 +124,36 @@ impl Swim {
         list.filter(|member| !reused.contains(member.record.addresses())).map(|member| member.record.id()).collect()
     }
 
-    /// Takes over the [list](Swim::missing_list) of another node. Members in the local table keep their status.
+    /// Takes over the [list](Swim::missing_list) of another node. Members in the local table keep their status, unless they
+    /// have left and the list has a later process of that name.
     pub fn learn_missing(&mut self, cx: &mut Context<'_, Self>, list: Vec<MissingMember>) {
         for missing in list {
+            let peer = missing.record.id();
+            if let Some(held) = self.members.get(peer)
+                && held.status == Status::Left
+                && held.incarnation < missing.incarnation
+                && held.record.session() != missing.record.session()
+                && peer != self.id()
+            {
+                self.remove_member(cx, peer);
+            }
             self.add_absent(cx, missing, Cause::Failed);
         }
         self.trim_absent(cx);
         self.flush(cx);
+    }
+
+    /// Returns the last member that was missing and has returned without a restart. It may know of failures that this node has
+    /// not seen.
+    pub fn last_reunited(&self) -> Option<PeerId> {
+        self.active.absent.last_reunited
+    }
+
+    /// Notes a reunion if `record`, which has just been announced as alive, is that of a missing process.
+    pub(crate) fn detect_reunion(&mut self, record: &Record) {
+        if self.missing_member(record.id()).is_some_and(|missing| missing.record.session() == record.session()) {
+            self.active.absent.last_reunited = Some(record.id());
+        }
     }
 
     /// Stops missing a member that an earlier process stored as live, because it has left since. No other node is told: the member may

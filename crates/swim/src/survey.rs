@@ -154,6 +154,11 @@ impl Swim {
         self.active.get_mut()?.survey.as_deref_mut()
     }
 
+    /// Returns whether the node is checking its members in parallel, after a mass failure or its own long pause.
+    pub fn is_surveying(&self) -> bool {
+        self.survey_deadline().is_some()
+    }
+
     pub(crate) fn survey_deadline(&self) -> Option<Time> {
         self.active.survey.as_ref()?.step_at
     }

@@ -37,6 +37,7 @@ impl Swim {
         if self.is_input_stale(cx.now) && !self.members.status(peer).is_some_and(Status::is_live) {
             return; // possibly buffered during a long pause; a member that is alive will be announced again
         }
+        self.detect_reunion(&record);
         let Some(held) = self.members.get(peer) else {
             if self.members.len() >= MAX_MEMBERS {
                 self.active.counters.members_refused += 1;
@@ -167,7 +168,9 @@ impl Swim {
         if self.active.clock.witness(clock).is_err() {
             return cx.reject(from, "clock far ahead");
         }
-        self.promote_absent(peer, prune);
+        if self.removable_absent(peer, prune).is_some_and(|absent| absent.incarnation <= incarnation) {
+            self.promote_absent(peer, prune);
+        }
         let Some(held) = self.members.get(peer) else { return };
         if is_far_ahead(incarnation, held.incarnation) {
             return cx.reject(from, "incarnation far ahead");

@@ -119,9 +119,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
     pub(super) fn on_missing_list(&mut self, cx: &mut Context<'_, Self>, from: Origin, list: Vec<MissingMember>) {
         let Some(stream) = from.path.stream() else { return cx.reject(from, "a sync outside a conversation") };
         cx.close(stream);
-        if self.call_lifecycle(cx, |lifecycle, cx| lifecycle.on_missing_list(cx, stream)) == Some(true) {
-            self.call_swim(cx, |swim, cx| swim.learn_missing(cx, list));
-        }
+        self.call_lifecycle(cx, |lifecycle, cx| lifecycle.on_missing_list(cx, stream, list));
     }
 
     pub(super) fn on_missing_confirmed(&mut self, cx: &mut Context<'_, Self>, from: Origin, missing: u32, live: u32) {

@@ -39,6 +39,10 @@ impl Host<Full> for LifecycleHost {
 
     fn advance(&mut self, full: &mut Full, cx: &mut Context<'_, Full>) {
         let is_first_turn = !std::mem::replace(&mut self.has_started, true);
+        let list = std::mem::take(&mut full.lifecycle_mut().missing.arrived);
+        if !list.is_empty() {
+            full.learn_missing(cx, list);
+        }
         let departure = self.departing.advance(full, cx);
         let has_overlay = full.has_partial_neighbours();
         full.in_lifecycle(cx, |lifecycle, cx, swim| {

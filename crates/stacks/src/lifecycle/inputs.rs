@@ -35,6 +35,10 @@ impl Lifecycle {
     }
 
     pub(super) fn on_member(&mut self, swim: &Swim, peer: PeerId, change: Change, now: Time) {
+        // A node that searches is offered the list anyway.
+        if change == Change::Up && swim.last_reunited() == Some(peer) && !self.is_searching() {
+            self.missing.start_refresh(Some(peer), now);
+        }
         match change {
             Change::Up => self.on_member_up(peer, now),
             Change::Down if swim.is_partial() || has_witness(swim, peer) => self.link.apply(Input::Died(peer)),

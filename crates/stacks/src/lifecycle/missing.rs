@@ -11,6 +11,8 @@
 //! ```
 //!
 //! A cluster without missing members sends none of these messages.
+//!
+//! Syncs compare only live members, so a node that was paused or partitioned also sends a few probes, to be offered the list.
 
 use super::link::Witness;
 use super::message::{Probe, Standing};
@@ -19,7 +21,7 @@ use super::{CALL_INTERVAL, Cx, Lifecycle, Phase, Request, earliest};
 use crate::extension::Extension;
 use bruit_kit::Backoff;
 use bruit_proto::{Class, Duration, PeerId, Peers, StreamId, Time, mutant};
-use bruit_swim::Swim;
+use bruit_swim::{MissingMember, Swim};
 use std::collections::VecDeque;
 
 /// The idle timeout of a request for a list, like that of a join.
@@ -33,6 +35,18 @@ const MAX_LISTS: usize = 16;
 const CALLS_PER_MEMBER: usize = 3;
 /// The number of members that a newcomer calls in one interval. The longest list takes 320 x 3 / 64 = 15 intervals.
 const CALLS_PER_INTERVAL: usize = 64;
+/// The delay of each probe for the list after an absence. The live members and the history converge in that time.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
+const REFRESH_PROBES: u32 = 3;
+
+/// The probes with which a node asks for the failures that happened in its absence.
+#[derive(Debug)]
+struct Refresh {
+    /// A member on the other side of a healed partition. After a pause, any member will do.
+    peer: Option<PeerId>,
+    next_probe: Time,
+    probes_left: u32,
+}
 
 /// A peer's report that it has missing members.
 #[derive(Clone, Copy, Debug)]
@@ -64,10 +78,40 @@ pub(super) struct MissingLists {
     wanted_since: Time,
     failures: u32,
     next_fetch: Time,
+    /// The list that has arrived in this turn.
+    pub(super) arrived: Vec<MissingMember>,
     roll_call: Option<RollCall>,
+    refresh: Option<Refresh>,
 }
 
 impl MissingLists {
+    pub(super) fn on_pause(&mut self, lost: Duration, now: Time) {
+        if lost >= REFRESH_INTERVAL {
+            self.start_refresh(None, now);
+        }
+    }
+
+    pub(super) fn start_refresh(&mut self, peer: Option<PeerId>, now: Time) {
+        self.refresh = Some(Refresh { peer, next_probe: now + REFRESH_INTERVAL, probes_left: REFRESH_PROBES });
+    }
+
+    /// Sends the next probe of a refresh if that is due. Returns when the following one is.
+    fn advance_refresh(&mut self, cx: Cx<'_, '_>, swim: &Swim) -> Option<Time> {
+        self.refresh.take_if(|refresh| refresh.probes_left == 0 || swim.is_partial());
+        let refresh = self.refresh.as_mut()?;
+        if cx.now >= refresh.next_probe {
+            refresh.next_probe = cx.now + REFRESH_INTERVAL;
+            // The list says nothing to a node about the members that it still takes for live.
+            if !swim.is_surveying() {
+                refresh.probes_left -= 1;
+                if let Some(peer) = refresh.peer.filter(|peer| swim.contains(*peer)).or_else(|| cx.pick_one(&|_| false)) {
+                    send(cx, peer, Probe { token: 0, knows_cluster: false }, false);
+                }
+            }
+        }
+        Some(refresh.next_probe)
+    }
+
     /// Returns until when a joiner waits for a list that is on its way.
     pub(super) fn awaited_until(&self, now: Time) -> Option<Time> {
         let until = self.wanted_since + MAX_DELAY;
@@ -137,19 +181,17 @@ impl Lifecycle {
         }
     }
 
-    /// Notes that a list has arrived on `stream`. Returns whether it was requested.
-    pub(crate) fn on_missing_list(&mut self, cx: Cx<'_, '_>, stream: StreamId) -> bool {
+    /// Takes a list that has arrived on `stream`, if it was requested.
+    pub(crate) fn on_missing_list(&mut self, cx: Cx<'_, '_>, stream: StreamId, list: Vec<MissingMember>) {
         let lists = &mut self.missing;
-        let Some(offer) = lists.stream.take_if(|open| *open == stream).and_then(|_| lists.wanted.pop_front()) else {
-            return false;
-        };
+        let Some(offer) = lists.stream.take_if(|open| *open == stream).and_then(|_| lists.wanted.pop_front()) else { return };
+        lists.arrived = list;
         lists.failures = 0;
         lists.fetched.push_back(offer.digest);
         if lists.fetched.len() > MAX_LISTS {
             lists.fetched.pop_front();
         }
         self.act_as_witness(cx, offer);
-        true
     }
 
     /// Starts calling the members of a list that this node has, or repeats the result.
@@ -176,7 +218,8 @@ impl Lifecycle {
         if self.link.knows_cluster() {
             self.missing.roll_call = None;
         }
-        earliest(self.missing.fetch(cx, swim), self.advance_roll_call(cx, swim))
+        let next_request = earliest(self.missing.advance_refresh(cx, swim), self.missing.fetch(cx, swim));
+        earliest(next_request, self.advance_roll_call(cx, swim))
     }
 
     fn advance_roll_call(&mut self, cx: Cx<'_, '_>, swim: &Swim) -> Option<Time> {

@@ -123,7 +123,9 @@ fn leave(world: &mut World<Full>, i: u32) {
 }
 
 fn missing(world: &World<Full>, at: u32) -> Vec<&str> {
-    world.protocol(at).swim().missing_members().map(|member| member.name()).collect()
+    let mut names: Vec<&str> = world.protocol(at).swim().missing_members().map(|member| member.name()).collect();
+    names.sort_unstable();
+    names
 }
 
 #[test]
@@ -174,5 +176,34 @@ fn a_member_that_fails_after_a_restart_is_missing_although_its_last_entry_is_a_l
     world.run(30 * SECOND);
     for at in [0, 1, 3, 4] {
         assert_eq!(missing(&world, at), [name(2)], "node {at}");
+    }
+}
+
+#[test]
+fn a_node_that_was_away_learns_of_members_that_restarted_and_failed_meanwhile() {
+    for (is_suspend, absence) in [(true, 20 * SECOND), (true, 2 * TOMBSTONE), (false, 20 * SECOND), (false, 2 * TOMBSTONE)] {
+        let mut world = forgetful_cluster(7, 1);
+        leave(&mut world, 2);
+        if is_suspend {
+            world.suspend(1);
+        } else {
+            world.partition(&[1, 6]);
+        }
+        world.run(20 * SECOND);
+        leave(&mut world, 3);
+        for node in [2, 3] {
+            start(&mut world, node);
+            world.run(5 * SECOND);
+            world.unplug(node);
+        }
+        world.run(absence);
+        if is_suspend {
+            world.wake(1);
+        }
+        world.heal();
+        world.run(30 * SECOND);
+        for at in [0, 1, 4, 5, 6] {
+            assert_eq!(missing(&world, at), [name(2), name(3)], "node {at}, suspend: {is_suspend}, for {absence:?}");
+        }
     }
 }

@@ -138,7 +138,9 @@ impl AgentKeys {
             Request::Change { .. } => {}
         }
         self.publish(&state).await.ok()?;
-        let count = |full: &bruit::Full| full.swim().members().filter(|member| member.status != bruit::Status::Left).count();
+        let count = |full: &bruit::Full| {
+            full.swim().members().filter(|member| member.is_live()).count() + full.swim().missing_members().count()
+        };
         let members = self.node.handle().inspect(count).await.ok()? as u32;
         let error = error.or_else(|| self.storage_problem());
         let (last_leave, retired) = (last_leave(&self.node.history().await.ok()?), state.required_keys()?.retired());

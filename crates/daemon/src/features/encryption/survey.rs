@@ -68,13 +68,13 @@ pub(super) async fn survey(agent: &Agent) -> Result<Survey, Stopped> {
 /// Judges each member. Removes the replies that are worth asking for again.
 async fn assess(agent: &Agent, replies: &mut BTreeMap<PeerId, Reply>) -> Result<Survey, Stopped> {
     let members = published(&agent.node).await?;
-    let known = members.iter().filter(|(member, _)| member.status != Liveness::Left).count();
     let history = agent.node.history().await?;
     let own_last_leave = last_leave(&history);
     let listed: BTreeSet<PeerId> = members.iter().map(|(member, _)| member.id()).collect();
     let unlisted = recently_left(&history, SystemTime::now()).into_iter().filter(|name| !listed.contains(&PeerId::named(name)));
     let mut survey = Survey { obstacles: unlisted.map(|name| obstacle(name, Reason::Left, None)).collect(), ..Survey::default() };
     let missing = agent.node.handle().inspect(|full| full.swim().missing_members().cloned().collect::<Vec<_>>()).await?;
+    let known = members.iter().filter(|(member, _)| member.is_live()).count() + missing.len();
     // A member that died too long ago to be listed may still run behind a partition.
     for member in missing.iter().filter(|member| !listed.contains(&member.id())) {
         survey.obstacles.push(obstacle(member.name(), Reason::Dead, None));
