@@ -57,9 +57,9 @@ impl Lifecycle {
                 self.listening.await_other_lost_members(now);
                 self.probes.ask_now();
             }
-            Link::Returning(..) | Link::Stranded(..) if self.link.has_lost(peer) => self.listening.restart(now),
             // The network or DNS may have been down until now, for the rest of its cluster too.
-            Link::Stranded(..) if is_first => self.listening.restart(now),
+            Link::Stranded(..) if is_first => self.listening.restart_as_returning(now),
+            Link::Returning(..) | Link::Stranded(..) if self.link.has_lost(peer) => self.listening.restart(now),
             Link::Founder { is_joining: true, .. } => self.listening.restart(now),
             Link::New(_) if is_first => self.listening.on_first_peer(now),
             _ => {}

@@ -78,6 +78,11 @@ impl Listening {
 
     pub(super) fn start_as_returning(&mut self, now: Time) {
         self.started = now;
+        self.restart_as_returning(now);
+    }
+
+    /// Gives every side of a cluster time to reach a returning node, counted from now.
+    pub(super) fn restart_as_returning(&mut self, now: Time) {
         self.restart(now);
         self.set(Reason::HiddenMembers, now + CALL_TIME);
     }
