@@ -40,8 +40,17 @@ fn active_views_are_bounded_and_event_reaches_all() {
 #[test]
 fn only_commands_that_need_full_membership_are_rejected() {
     let (machine, _agent) = start_one(&["--membership", "partial"]);
-    let refused =
-        ["state ls", "state set a b", "kv ls", "kv put a b", "history", "force-leave b", "event ls --tree", "kv status"];
+    let refused = [
+        "state ls",
+        "state set a b",
+        "kv ls",
+        "kv put a b",
+        "history",
+        "force-leave a",
+        "force-leave b",
+        "event ls --tree",
+        "kv status",
+    ];
     for command in refused {
         assert_stderr(&machine.run(command), 7, &["this node uses partial membership"]);
     }

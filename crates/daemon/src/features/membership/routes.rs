@@ -9,6 +9,7 @@ use axum::routing;
 use axum::{Extension, Json};
 use bruit::proto::Time;
 use bruit::stacks::lifecycle::{self, Departure};
+use bruit::stacks::swim;
 use bruit::{CallError, Node, Status, Stopped};
 use bruit_api::membership::{
     ForceLeave, ForceLeaveUnlisted, ForcedLeave, Join, Joined, Leave, Left, Member, MemberQuery, MemberStatus, MembersQuery, Rtt,
@@ -166,11 +167,8 @@ async fn force_leave(
     body: Body,
 ) -> JsonResult<ForcedLeave> {
     let ForceLeave { name, prune, force } = body_json(&body)?;
-    if name == agent.node.name() {
-        let detail = format!("{name} is this agent, which can remove only other members: run `bruit leave` instead");
-        return Err(Problem::new(StatusCode::NOT_FOUND, ProblemCode::UnknownMember, detail));
-    }
-    if !force && responds_to_ping(&agent.node, &name).await? {
+    let is_self = name == agent.node.name();
+    if !force && !is_self && responds_to_ping(&agent.node, &name).await? {
         let remedy =
             "run `bruit leave` on its machine for a graceful leave, or use --force (\"force\": true) to mark it as left anyway";
         return Err(Problem::new(
@@ -179,8 +177,14 @@ async fn force_leave(
             format!("{name} is alive and responds to pings: {remedy}"),
         ));
     }
-    agent.node.on_behalf_of(caller.identity()).force_leave(&name, prune).await?;
-    Ok(Json(ForcedLeave { name, pruned: prune }))
+    match agent.node.on_behalf_of(caller.identity()).force_leave(&name, prune).await {
+        Ok(()) => Ok(Json(ForcedLeave { name, pruned: prune })),
+        Err(CallError::Membership(swim::Refused::Unknown(_))) if is_self => {
+            let detail = format!("{name} is this agent, which can remove only other members: run `bruit leave` instead");
+            Err(Problem::new(StatusCode::NOT_FOUND, ProblemCode::UnknownMember, detail))
+        }
+        Err(error) => Err(error.into()),
+    }
 }
 
 async fn force_leave_unlisted(
