@@ -7,6 +7,7 @@
 //!
 //! A call is addressed to the member's id, so another node that has taken over its address drops it.
 
+use crate::member::is_far_ahead;
 use crate::{Member, Message, Status, Swim, Unreachable};
 use bruit_proto::{Context, Duration, PeerId, Record, Time, mix, mutant};
 use std::cmp::Reverse;
@@ -128,19 +129,35 @@ impl Swim {
     /// have left and the list has a later process of that name.
     pub fn learn_missing(&mut self, cx: &mut Context<'_, Self>, list: Vec<MissingMember>) {
         for missing in list {
-            let peer = missing.record.id();
-            if let Some(held) = self.members.get(peer)
-                && held.status == Status::Left
-                && held.incarnation < missing.incarnation
-                && held.record.session() != missing.record.session()
-                && peer != self.id()
-            {
-                self.remove_member(cx, peer);
-            }
+            self.supersede_leave(cx, &missing);
             self.add_absent(cx, missing, Cause::Failed);
         }
         self.trim_absent(cx);
         self.flush(cx);
+    }
+
+    /// Lists a member that has left as dead if `missing` is a later process of that name. The tombstone stays in the table for at
+    /// least as long as it would have, since it rejects late updates about both processes.
+    fn supersede_leave(&mut self, cx: &mut Context<'_, Self>, missing: &MissingMember) {
+        let peer = missing.record.id();
+        let Some(held) = self.members.get(peer) else { return };
+        let is_later_process = held.record.session() != missing.record.session()
+            && held.incarnation < missing.incarnation
+            && !is_far_ahead(missing.incarnation, held.incarnation);
+        if held.status != Status::Left || !is_later_process || peer == self.id() {
+            return;
+        }
+        let died = cx.now - missing.age.min(cx.now.since(held.since));
+        self.members.update(peer, |member| {
+            member.record = Arc::clone(&missing.record);
+            member.incarnation = missing.incarnation;
+            member.status = Status::Dead;
+            member.since = died;
+            member.pruned = false;
+            member.is_removed_here = false;
+        });
+        cx.set_peer_record(peer, Some(&missing.record));
+        self.cancel_broadcast(peer);
     }
 
     /// Returns the last member that was missing and has returned without a restart. It may know of failures that this node has
