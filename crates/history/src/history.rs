@@ -210,7 +210,9 @@ impl History {
 
     /// Adds a local entry to the history once it is persisted, or discards it if the write failed.
     fn on_local_entry_stored(&mut self, cx: &mut Context<'_, Self>, entry: Arc<Entry>, outcome: Result<(), PersistError>) {
-        let (id, is_join) = (entry.id, entry.what == Operation::Join);
+        let id = entry.id;
+        let is_join = entry.what == Operation::Join;
+        let is_own_leave = entry.what == Operation::Leave && PeerId::named(&entry.node) == self.me;
         if outcome.is_err() {
             self.counters.lost += 1;
             return cx.notify(Event::Lost(id));
@@ -232,6 +234,9 @@ impl History {
         let is_pushed = self.push_local_entry(cx, id, is_only_unreplicated);
         if !(is_pushed && is_join && is_only_unreplicated) {
             self.replicate_local_entries(cx);
+        }
+        if is_own_leave {
+            self.send_copies(cx, id);
         }
         self.flush(cx);
     }

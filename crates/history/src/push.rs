@@ -91,6 +91,18 @@ impl History {
         is_sent
     }
 
+    /// Sends a local entry straight to several peers, for a node that will not be there to repeat it. The root and the peer of a
+    /// session may both have just failed.
+    pub(crate) fn send_copies(&self, cx: &mut Context<'_, Self>, id: EntryId) {
+        let Some(entry) = self.log.get(&id) else { return };
+        let members = cx.peers;
+        let mut peers = Vec::new();
+        cx.pick(FAN_OUT, &|peer| !members.supports(peer, REVISION), &mut peers);
+        for peer in peers {
+            cx.send(peer, Message::Entry(Arc::clone(entry)));
+        }
+    }
+
     /// Handles an entry that arrived in a datagram. It is forwarded even if it is not new, because a session may have been
     /// faster.
     pub(crate) fn on_pushed_entry(&mut self, cx: &mut Context<'_, Self>, from: Origin, entry: Arc<Entry>) {

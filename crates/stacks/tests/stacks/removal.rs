@@ -207,3 +207,20 @@ fn a_node_that_was_away_learns_of_members_that_restarted_and_failed_meanwhile() 
         }
     }
 }
+
+#[test]
+fn a_leave_is_recorded_although_most_peers_have_just_failed() {
+    for seed in 0..5 {
+        let mut world = forgetful_cluster(7, seed);
+        // The lowest id is the root of the tree through which entries travel.
+        let mut nodes: Vec<u32> = (0..7).collect();
+        nodes.sort_by_key(|node| id(*node));
+        let [ref failed @ .., survivor, leaver] = nodes[..] else { unreachable!() };
+        for node in failed {
+            world.unplug(*node);
+        }
+        leave(&mut world, leaver);
+        let log = world.protocol(survivor).history().log();
+        assert!(log.iter().any(|entry| entry.what == Operation::Leave), "seed {seed}");
+    }
+}
