@@ -90,7 +90,7 @@ impl<'a> Fleet<'a> {
     }
 
     /// Starts a machine under a new name.
-    pub(super) fn launch_at(&mut self, address: u32, origin: Origin) -> u32 {
+    pub(super) fn launch_at(&mut self, address: u32, mut origin: Origin) -> u32 {
         let backup = match (origin, self.replica()) {
             (Origin::Image, _) => self.image(&[Write::SmokeTest, Write::CleanUp]),
             (Origin::Stray, _) => self.image(&[Write::SmokeTest]),
@@ -98,7 +98,18 @@ impl<'a> Fleet<'a> {
             // The first write of a replica that has just joined may still be in flight.
             (Origin::Clone, Some(source)) if Write::Original.is_in(self.run.hosts.stored_replica(source).table()) => {
                 self.run.log(|| format!("the disk of n{source} is cloned"));
-                self.run.back_up(source)
+                let mut backup = self.run.back_up(source);
+                // The disk of a restored replica is still an old copy until the writes that it has fetched are stored.
+                if self.run.truth.process(source).origin == Origin::OldCopy {
+                    let stored = self.run.hosts.stored_replica(source);
+                    for write in [Write::Delete, Write::Recent] {
+                        if !write.is_in(stored.table()) {
+                            backup.host.writes.retain(|held| *held != write);
+                            origin = Origin::OldCopy;
+                        }
+                    }
+                }
+                backup
             }
             (Origin::Clone, _) => return self.launch_at(address, Origin::Empty),
             (Origin::Empty | Origin::Kept, _) => Backup::default(),
