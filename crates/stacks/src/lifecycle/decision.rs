@@ -49,7 +49,9 @@ impl Evidence {
     pub(super) fn wait(&self, link: &Link) -> Option<Wait> {
         match link {
             Link::New(_) => self.wait_as_new_node(),
-            Link::Returning(_, absence) | Link::Stranded(_, absence) => self.wait_after_restart(absence),
+            Link::Returning(_, absence) => self.wait_after_restart(absence),
+            // The network has just returned, so the member that confirms this node may be on one side of a partition.
+            Link::Stranded(_, absence) => self.wait_after_restart(absence).or(self.listens(Reason::HiddenMembers)),
             Link::Founder { .. } | Link::Member { .. } => {
                 (self.fails_several_peers() && !link.is_isolation_outdated()).then_some(Wait::Members)
             }
@@ -165,6 +167,7 @@ mod tests {
         let crashed = Link::returning([PeerId(1)].into());
         let stopped_last = Link::returning([].into());
         let gave_up = after(stopped_last.clone(), Input::GaveUp);
+        let stranded = after(stopped_last.clone(), Input::Waits(Wait::Members));
         let member = Link::Member { is_isolation_outdated: false };
         let lost_one = after(member.clone(), Input::Vanished(PeerId(1)));
         let lost_two = after(lost_one.clone(), Input::Vanished(PeerId(2)));
@@ -193,6 +196,9 @@ mod tests {
             (&stopped_last, "silent-seeds expects-3", Some(Wait::Members)),
             (&stopped_last, "unresolved expects-3", Some(Wait::Members)),
             (&stopped_last, "silent-seeds expects-3 2-peers", None),
+            (&stopped_last, "member-agrees still-calling", None),
+            (&stranded, "member-agrees still-calling", Some(Wait::Listening)),
+            (&stranded, "member-agrees listens", None),
             (&gave_up, "silent-seeds expects-3", None),
             (&member, "isolated", None),
             (&member, "isolated 2-peers", Some(Wait::Members)),

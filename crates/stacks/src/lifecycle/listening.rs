@@ -150,11 +150,16 @@ impl Listening {
     /// Handles the first peer of a new node. If that comes late, the network may have been down until now, for this node's
     /// cluster as well as for that of the peer.
     pub(super) fn on_first_peer(&mut self, now: Time) {
-        if now >= self.started + LISTEN_TIME {
-            self.set(Reason::HiddenMembers, now + CALL_TIME);
-        }
+        self.await_hidden_members_if_late(now);
         if self.expects_calls && now >= self.deadline(Reason::Callers) {
             self.restart(now);
+        }
+    }
+
+    /// Handles progress of a search. If that comes late, a fault has just ended, and more members may be reachable than are listed.
+    pub(super) fn await_hidden_members_if_late(&mut self, now: Time) {
+        if now >= self.started + LISTEN_TIME {
+            self.set(Reason::HiddenMembers, now + CALL_TIME);
         }
     }
 

@@ -4,6 +4,7 @@
 //! well, so that it reaches a node behind a firewall that blocks one of the two transports.
 
 use super::link::Witness;
+use super::listening::Reason;
 use super::message::{Answer, Probe, Standing};
 use super::{CALL_INTERVAL, Cx, LISTEN_TIME, Lifecycle, Phase, Request, earliest};
 use bruit_kit::Backoff;
@@ -129,6 +130,10 @@ impl Lifecycle {
                 self.probes.attempts = 0;
                 continue;
             }
+            let is_first = self.link.search().is_some_and(|search| search.witness.is_none());
+            if is_first && swim.missing_members().next().is_some() {
+                self.listening.await_hidden_members_if_late(cx.now);
+            }
             self.on_witness(witness, swim);
             if digest != swim.digest() && self.probes.attempts > ESCALATION_THRESHOLD {
                 cx.notify(Request::Reconcile(peer));
@@ -208,7 +213,7 @@ impl Lifecycle {
             }
         }
         self.probes.found.retain(|peer| !swim.contains(*peer));
-        let recalls = self.misses_stored_members() || !self.probes.found.is_empty();
+        let recalls = self.misses_stored_members() || self.seeks_hidden_members(cx.now) || !self.probes.found.is_empty();
         if recalls && cx.now >= self.probes.next_recall {
             self.call_former_members(cx, swim);
         }
@@ -224,17 +229,24 @@ impl Lifecycle {
         for peer in std::mem::take(&mut self.probes.found).into_iter().take(MAX_CALLS) {
             send(cx, peer, probe, true);
         }
-        if !self.misses_stored_members() {
+        let calls_all = self.seeks_hidden_members(cx.now);
+        if !calls_all && !self.misses_stored_members() {
             return;
         }
         let mut lost = swim.missing_to_call(cx.now);
-        lost.retain(|peer| self.link.has_lost(*peer));
+        lost.retain(|peer| calls_all || self.link.has_lost(*peer));
+        let probe = Probe { knows_cluster: self.link.knows_cluster(), ..probe };
         let first = self.probes.recalls * MAX_CALLS;
         let uses_stream = self.probes.recalls.is_multiple_of(2);
         self.probes.recalls += 1;
         for turn in first..first + lost.len().min(MAX_CALLS) {
             send(cx, lost[call_index(turn as u64, lost.len())], probe, uses_stream);
         }
+    }
+
+    /// Returns whether the node also calls the members that its peers miss. Those cannot call a node that they do not know.
+    fn seeks_hidden_members(&self, now: Time) -> bool {
+        !self.link.has_found_cluster() && self.listening.reasons(now).has(Reason::HiddenMembers)
     }
 
     fn misses_stored_members(&self) -> bool {
