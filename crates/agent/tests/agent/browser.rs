@@ -77,7 +77,11 @@ fn page_scripts_and_their_tests_pass_eslint() {
     let config = installed.join("eslint.config.mjs");
     std::fs::copy(Path::new(TEST_DIR).join("eslint.config.mjs"), &config).expect("the configuration");
     let mut eslint = Command::new(installed.join("node_modules/.bin/eslint"));
-    eslint.arg("--config").arg(config).args(["observer/src/page", "workbench/src/lab_page", "agent/tests/agent/browser"]);
+    eslint.arg("--config").arg(config).args([
+        "application/dashboard/src/page",
+        "simulation/commands/src/lab_page",
+        "agent/tests/agent/browser",
+    ]);
     assert_succeeds(eslint.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/..")));
 }
 

@@ -400,7 +400,7 @@ fn table_of_concepts_names_existing_commands_presets_and_crates() {
     let root = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../..");
     let read = |path: &str| std::fs::read_to_string(root.join(path)).expect(path);
     let manual = read("docs/gossip.md");
-    let presets = read("crates/workbench/src/lab_page/presets.js");
+    let presets = read("crates/simulation/commands/src/lab_page/presets.js");
     let table = manual.lines().skip_while(|line| !line.starts_with("| concept or system |"));
     let rows: Vec<&str> = table.take_while(|line| line.starts_with('|')).skip(2).collect();
     assert!(rows.len() >= 20, "only {} rows found: has the header changed?", rows.len());

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { addressed, spread, watchesAll } from "../../../../observer/src/page/events.js";
+import { addressed, spread, watchesAll } from "../../../../application/dashboard/src/page/events.js";
 
 /** Returns a mock cluster of four live nodes, of which the given ones are observed. */
 const world = (...watched) => {

@@ -1,6 +1,6 @@
 //! Compares the dependency tables in ARCHITECTURE.md with `cargo metadata`.
 
-use super::repository::{assert_none, root, table};
+use super::repository::{assert_none, root, short_name, table};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
@@ -72,7 +72,7 @@ pub(super) fn metadata() -> Value {
     serde_json::from_slice(&out.stdout).expect("cargo metadata prints JSON")
 }
 
-/// The crates of the workspace and their dependencies, without dev-dependencies. Crates are identified by directory name.
+/// The crates of the workspace and their dependencies, without dev-dependencies. Crates are identified by their short names.
 struct Workspace {
     crates: BTreeSet<String>,
     edges: BTreeSet<Edge>,
@@ -84,8 +84,7 @@ fn workspace() -> Workspace {
     let metadata = metadata();
     let packages = metadata["packages"].as_array().expect("packages");
     let text = |v: &Value| v.as_str().unwrap_or_default().to_owned();
-    let folder = |path: &str| path.rsplit(['/', '\\']).next().unwrap_or_default().to_owned();
-    let short = |p: &Value| folder(text(&p["manifest_path"]).trim_end_matches("Cargo.toml").trim_end_matches(['/', '\\']));
+    let short = |p: &Value| short_name(&text(&p["name"])).to_owned();
     let by_name: BTreeMap<String, String> = packages.iter().map(|p| (text(&p["name"]), short(p))).collect();
     let (mut edges, mut external) = (BTreeSet::new(), BTreeSet::new());
     for package in packages {

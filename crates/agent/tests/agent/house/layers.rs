@@ -43,7 +43,7 @@ fn library_layers_import_only_downwards() {
 /// The compiler keeps the daemon's core from naming a feature for as long as the registry shares none.
 #[test]
 fn daemon_features_are_private_to_their_registry() {
-    let registry = include_str!("../../../../daemon/src/features.rs");
+    let registry = include_str!("../../../../application/daemon/src/features.rs");
     let is_shared = |line: &&str| line.starts_with("pub") && (line.contains(" mod ") || line.contains(" use "));
     assert_eq!(registry.lines().filter(is_shared).collect::<Vec<_>>(), ["pub(crate) mod exports {"]);
 }

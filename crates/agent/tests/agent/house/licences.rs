@@ -20,7 +20,7 @@ fn every_packaged_crate_contains_the_licences() {
         for licence in LICENCES {
             let file = Path::new(package["manifest_path"].as_str().expect("a path")).with_file_name(licence);
             let is_same = std::fs::read(&file).ok() == Some(std::fs::read(root().join(licence)).expect(licence));
-            assert!(is_same, "{} must be a symbolic link to ../../{licence}", file.display());
+            assert!(is_same, "{} must be a symbolic link to the repository's {licence}", file.display());
         }
     }
     let files = run(&mut list).expect("cargo lists the files of the packages");

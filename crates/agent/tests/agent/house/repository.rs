@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
 /// Returns the root directory of the repository.
 pub(crate) fn root() -> PathBuf {
@@ -16,15 +17,49 @@ pub(crate) struct TextFile {
 }
 
 impl TextFile {
-    /// Returns the directory below `crates/` that contains the file.
-    pub(crate) fn krate(&self) -> Option<&str> {
-        self.path.strip_prefix("crates/")?.split('/').next()
+    /// Returns the [short name](short_name) of the crate that contains the file.
+    pub(crate) fn krate(&self) -> Option<&'static str> {
+        Some(&self.owner()?.name)
+    }
+
+    /// Returns the file's path from the folder of its crate.
+    pub(crate) fn path_in_crate(&self) -> Option<&str> {
+        self.path.strip_prefix(&self.owner()?.folder)
     }
 
     /// Returns whether the file is in a crate's `src/`, as opposed to its tests, examples and benches.
     pub(crate) fn is_source(&self) -> bool {
-        self.path.split('/').nth(2) == Some("src")
+        self.path.contains("/src/")
     }
+
+    fn owner(&self) -> Option<&'static Crate> {
+        CRATES.iter().find(|krate| self.path.starts_with(&krate.folder))
+    }
+}
+
+struct Crate {
+    name: String,
+    /// The path from the root, with a final slash.
+    folder: String,
+}
+
+/// The crates below `crates/`.
+static CRATES: LazyLock<Vec<Crate>> = LazyLock::new(|| {
+    let mut crates = Vec::new();
+    for file in files_with(&["toml"]) {
+        if let Some(folder) = file.path.strip_suffix("Cargo.toml")
+            && folder.starts_with("crates/")
+        {
+            let package = file.text.lines().find_map(|line| line.strip_prefix("name = ")).expect("a package name");
+            crates.push(Crate { name: short_name(package.trim_matches('"')).to_owned(), folder: folder.to_owned() });
+        }
+    }
+    crates
+});
+
+/// Returns the name by which ARCHITECTURE.md refers to a package.
+pub(crate) fn short_name(package: &str) -> &str {
+    package.strip_prefix("bruit-").unwrap_or(package)
 }
 
 /// Returns every file with one of these extensions, sorted by path. Skips build output and hidden directories.

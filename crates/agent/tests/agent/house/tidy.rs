@@ -15,9 +15,9 @@ const THIS_FILE: &str = "crates/agent/tests/agent/house/tidy.rs";
 /// Files in sans-I/O crates that are exempt from the ban on I/O and threads.
 const EXEMPT_FILES: [&str; 2] = [
     // Keeps the enabled mutant in a thread-local. It is empty without the feature `mutants`.
-    "crates/proto/src/mutant.rs",
+    "crates/core/protocol-interface/src/mutant.rs",
     // Runs independent simulations on several threads.
-    "crates/sim/src/runner.rs",
+    "crates/simulation/simulator/src/runner.rs",
 ];
 
 /// Returns the location of each of `words` in the code of `files`, ignoring comments.
@@ -107,12 +107,13 @@ fn integration_tests_are_one_binary_per_crate() {
     let rust = files_with(&["rs"]);
     let mut violations = Vec::new();
     for text in rust.iter().filter(|t| t.path != SEPARATE_BINARY) {
-        let ["crates", krate, "tests", below @ ..] = &text.path.split('/').collect::<Vec<_>>()[..] else { continue };
-        let main = format!("crates/{krate}/tests/{krate}/main.rs");
+        let Some((krate, path)) = text.krate().zip(text.path_in_crate()) else { continue };
+        let ["tests", below @ ..] = &path.split('/').collect::<Vec<_>>()[..] else { continue };
+        let main = format!("{}tests/{krate}/main.rs", text.path.trim_end_matches(path));
         let declares = |name: &str| rust.iter().any(|t| t.path == main && t.text.contains(&format!("mod {name};")));
         let is_in_binary = match below {
-            [folder, "main.rs"] => folder == krate,
-            [folder, module, ..] => folder == krate && declares(module.trim_end_matches(".rs")),
+            [folder, "main.rs"] => *folder == krate,
+            [folder, module, ..] => *folder == krate && declares(module.trim_end_matches(".rs")),
             _ => false,
         };
         if !is_in_binary {
@@ -161,8 +162,8 @@ fn forbidden_strings_are_detected() {
 fn every_file_of_a_page_is_served() {
     let all = files_with(&["rs", "html", "js", "css", "svg"]);
     for (folder, list) in [
-        ("crates/observer/src/page/", "crates/observer/src/page.rs"),
-        ("crates/workbench/src/lab_page/", "crates/workbench/src/lab/serve/page.rs"),
+        ("crates/application/dashboard/src/page/", "crates/application/dashboard/src/page.rs"),
+        ("crates/simulation/commands/src/lab_page/", "crates/simulation/commands/src/lab/serve/page.rs"),
     ] {
         let list = &all.iter().find(|t| t.path == list).expect(list).text;
         let files: Vec<String> = all.iter().filter_map(|t| Some(format!("{:?}", t.path.strip_prefix(folder)?))).collect();
