@@ -6,7 +6,8 @@ use bruit_interop::cassandra::codec::{DecodeError, Decoder, Framing, Message};
 use libfuzzer_sys::fuzz_target;
 
 fn decode(framing: Framing, stream: &[u8], read_size: usize) -> Result<Vec<Message>, DecodeError> {
-    let (mut decoder, mut messages) = (Decoder::new(framing), Vec::new());
+    let mut decoder = Decoder::new(framing);
+    let mut messages = Vec::new();
     for bytes in stream.chunks(read_size) {
         decoder.push(bytes);
         while let Some(message) = decoder.next_message()? {

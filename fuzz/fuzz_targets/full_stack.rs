@@ -18,7 +18,8 @@ use std::time::Duration;
 const MAX_STEPS: usize = 128;
 
 fn write(cluster: &mut Cluster, node: usize, input: &mut Choices<'_>) {
-    let (first, shape) = (input.byte(), input.byte());
+    let first = input.byte();
+    let shape = input.byte();
     // A delete, and values for a datagram, for one frame and for several.
     let size = [None, Some(1), Some(2000), Some(70_000)][usize::from(shape % 4)];
     let count = if shape & 4 != 0 && size <= Some(1) { 60 } else { 1 };
@@ -36,8 +37,10 @@ fn write(cluster: &mut Cluster, node: usize, input: &mut Choices<'_>) {
 }
 
 fn command(cluster: &mut Cluster, node: usize, input: &mut Choices<'_>) {
-    let (kind, other) = (input.byte(), (node + 1) % NAMES.len());
-    let (text, ring) = (kind.to_string(), sharing::Config::default());
+    let kind = input.byte();
+    let other = (node + 1) % NAMES.len();
+    let text = kind.to_string();
+    let ring = sharing::Config::default();
     cluster.command(node, |full, cx| match kind % 14 {
         0 => _ = full.event(cx, "event", text.as_bytes(), Filter::default()),
         1 => _ = full.in_also(cx, |state, cx| state.set(cx, "own", &text)),

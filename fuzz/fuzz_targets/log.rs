@@ -40,7 +40,8 @@ fn checksummed(input: &mut Choices<'_>) -> Vec<u8> {
 /// Writes a log, damages it, and checks that recovery invents no row.
 fn mutated(input: &mut Choices<'_>) {
     let change = |input: &mut Choices<'_>| {
-        let (key, size) = (input.byte(), input.byte());
+        let key = input.byte();
+        let size = input.byte();
         // A few values are longer than the reader's buffer.
         let length = if size == u8::MAX { 70_000 } else { usize::from(size) };
         (vec![key % 16], (key < 192).then(|| vec![key; length]))

@@ -43,7 +43,8 @@ impl<'a> Choices<'a> {
 
     /// Flips bits in, overwrites, inserts into, cuts from or truncates `data`.
     pub fn mutate(&mut self, data: &mut Vec<u8>) {
-        let (kind, at) = (self.byte(), self.index(data.len()));
+        let kind = self.byte();
+        let at = self.index(data.len());
         let rest = &mut data[at..];
         match kind % 6 {
             0 => rest.iter_mut().take(1).for_each(|byte| *byte ^= self.byte()),

@@ -65,8 +65,11 @@ fn in_child(peer: &str, trial: u32, options: &Options) -> Result<[f64; 3]> {
 fn compare(theirs: &[[f64; 3]], ours: &[[f64; 3]]) -> Value {
     let cents = |x: f64| (x * 100.0).round() / 100.0;
     let figure = |(i, name): (usize, &&str)| {
-        let ([min, median, max], [_, base, _]) = (spread(theirs, i), spread(ours, i));
-        let (min, mid, max) = (cents(min), cents(median), cents(max));
+        let [min, median, max] = spread(theirs, i);
+        let [_, base, _] = spread(ours, i);
+        let min = cents(min);
+        let mid = cents(median);
+        let max = cents(max);
         (name.to_string(), json!({ "min": min, "median": mid, "max": max, "times_bruit": cents(median / base) }))
     };
     FIGURES.iter().enumerate().map(figure).collect::<Map<_, _>>().into()
@@ -76,6 +79,7 @@ fn compare(theirs: &[[f64; 3]], ours: &[[f64; 3]]) -> Value {
 pub(crate) fn spread<const N: usize>(trials: &[[f64; N]], figure: usize) -> [f64; 3] {
     let mut values: Vec<f64> = trials.iter().map(|t| t[figure]).collect();
     values.sort_by(f64::total_cmp);
-    let (n, last) = (values.len(), values.len() - 1);
+    let n = values.len();
+    let last = values.len() - 1;
     [values[0], (values[last / 2] + values[n / 2]) / 2.0, values[last]]
 }

@@ -113,7 +113,8 @@ fn in_child(store: Store, dir: &Path, entries: u64) -> Result<Figures> {
 fn compare(store: Store, theirs: &[Figures], ours: &[Figures]) -> Value {
     let mut report = json!({ "conditions": store.conditions() });
     for (i, name) in FIGURES.iter().enumerate() {
-        let ([min, median, max], [_, base, _]) = (spread(theirs, i), spread(ours, i));
+        let [min, median, max] = spread(theirs, i);
+        let [_, base, _] = spread(ours, i);
         let [min, mid, max, ratio] = [min, median, max, base / median].map(rounded);
         report[name] = json!({ "min": min, "median": mid, "max": max, "bruit_to_this": ratio });
     }

@@ -105,7 +105,8 @@ fn compare(nodes: usize, rings: &[(&str, PathBuf)], trials: &[Vec<[f64; FIGURES.
 fn spread(values: impl Iterator<Item = f64>) -> [f64; 3] {
     let mut values: Vec<f64> = values.collect();
     values.sort_by(f64::total_cmp);
-    let (n, last) = (values.len(), values.len() - 1);
+    let n = values.len();
+    let last = values.len() - 1;
     [values[0], (values[last / 2] + values[n / 2]) / 2.0, values[last]]
 }
 

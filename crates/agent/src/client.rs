@@ -355,7 +355,8 @@ fn exit_code(command: &Client, body: &Value) -> Result<u8, Failure> {
 }
 
 fn error_response(reply: &Reply) -> Failure {
-    let (status, ProblemDetails { code: cause, detail, .. }) = (reply.status, reply.problem());
+    let status = reply.status;
+    let ProblemDetails { code: cause, detail, .. } = reply.problem();
     let is_unknown_parameter = status == 400 && detail.starts_with("unknown query parameter");
     let code = match status {
         _ if is_unknown_parameter => exit::CONFLICT,

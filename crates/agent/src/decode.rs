@@ -112,12 +112,16 @@ fn object(found: &Datagram, decoded: &Decoded) -> serde_json::Value {
         Position::Packet(n) => value["packet"] = n.into(),
     }
     if let Some((at, from, to)) = found.seen {
-        (value["at_us"], value["from"], value["to"]) = (at.into(), from.to_string().into(), to.to_string().into());
+        value["at_us"] = at.into();
+        value["from"] = from.to_string().into();
+        value["to"] = to.to_string().into();
     }
     if let Some(sealed) = &decoded.sealed {
         value["key"] = json!({ "low_bits": sealed.key, "id": sealed.key_id });
-        (value["session"], value["counter"]) = (format!("{:016x}", sealed.session).into(), sealed.counter.into());
-        (value["hello"], value["group"]) = (sealed.hello.into(), sealed.group.into());
+        value["session"] = format!("{:016x}", sealed.session).into();
+        value["counter"] = sealed.counter.into();
+        value["hello"] = sealed.hello.into();
+        value["group"] = sealed.group.into();
     }
     value
 }

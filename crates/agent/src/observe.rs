@@ -76,7 +76,8 @@ async fn observe<S: Source>(
     options: &ObserveOptions,
     format: Format,
 ) -> Result<ExitCode> {
-    let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut terminate = signal(SignalKind::terminate())?;
     let stopped = |signal: u8| Ok(if options.once { ExitCode::from(128 + signal) } else { ExitCode::SUCCESS });
     let (published, reports) = watch::channel(Report::default());
     let server = match &options.metrics {
@@ -101,7 +102,8 @@ async fn follow<S: Source>(
     hosts: &[String],
     Outputs { format, mut presenter, mut exchanges, metrics }: Outputs,
 ) -> Result<ExitCode> {
-    let (start, mut resolved_at) = (Instant::now(), Instant::now());
+    let start = Instant::now();
+    let mut resolved_at = Instant::now();
     loop {
         presenter.show_progress(observation.report());
         let has_new_answers = match observation.next().await {

@@ -100,7 +100,10 @@ async fn live(dir: &Path, rows: u64) {
     }
     node.wait(None, 1).await;
     println!("{rows} rows written in {:.1} s, log {} MB", start.elapsed().as_secs_f64(), length(dir) >> 20);
-    let (mut longest, mut waits, mut n, mut before) = ([Duration::ZERO; 2], [Vec::new(), Vec::new()], 0, length(dir));
+    let mut longest = [Duration::ZERO; 2];
+    let mut waits = [Vec::new(), Vec::new()];
+    let mut n = 0;
+    let mut before = length(dir);
     let start = Instant::now();
     // The first compaction may have started during the fill. The second starts in this loop.
     for _ in 0..2 {

@@ -88,12 +88,14 @@ impl Builder {
         lifecycle.has_seeds = !seeds.is_empty();
         lifecycle.may_be_seed = driver.has_fixed_address();
         lifecycle.bootstrap_expect = bootstrap_expect;
-        let (tags, has_disk) = (driver.tags(), driver.has_data_dir());
+        let tags = driver.tags();
+        let has_disk = driver.has_data_dir();
         let mut features = Features::prepare(&Plan { settings: &settings, membership, tags: &tags, seeds: &seeds, has_disk })?;
         let detects_address = driver.detects_address();
         let kv_log = Options { damage_marker: Some(Full::KV_DAMAGE_MARKER.into()), reserve: true };
         let bound = driver.separate_log_with(KV_KEY_PREFIX, kv_log).seeds(seeds.clone()).open().await?;
-        let (read, me) = (bound.loader(), bound.record().id());
+        let read = bound.loader();
+        let me = bound.record().id();
         let load = move || {
             let mut loaded = read()?;
             let is_new = loaded.1.restored.is_empty();
@@ -130,7 +132,8 @@ impl Builder {
 
 /// Keeps the advertised address current, if the node is bound to all interfaces.
 fn follow_address(node: &Node, seeds: &[String]) {
-    let (bound, current) = (node.local_addr(), node.advertised()[0]);
+    let bound = node.local_addr();
+    let current = node.advertised()[0];
     if bound.ip().is_unspecified() {
         node.spawn(address::follow(node.handle().commands().clone(), bound, seeds.to_vec(), Arc::clone(node.names()), current));
     }

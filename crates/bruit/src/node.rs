@@ -183,7 +183,8 @@ impl Node {
     /// # Cancel safety
     /// The event may or may not have been sent.
     pub async fn event_to(&self, group: Filter, name: &str, payload: impl AsRef<[u8]>) -> Result<EventId, CallError> {
-        let (name, payload) = (name.to_owned(), payload.as_ref().to_vec());
+        let name = name.to_owned();
+        let payload = payload.as_ref().to_vec();
         send_rate_limited(&self.handle, move |full, cx| full.event(cx, &name, &payload, group.clone())).await
     }
 

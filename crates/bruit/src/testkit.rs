@@ -205,7 +205,8 @@ impl Cluster<Full> {
         let mut full = self.make.take().expect("set the protocol before the cluster runs");
         let events = Arc::clone(&self.custom_events);
         self.make = Some(Box::new(move |local| {
-            let (events, node) = (Arc::clone(&events), local.record.name().to_owned());
+            let events = Arc::clone(&events);
+            let node = local.record.name().to_owned();
             let publish = move |event: P::Event| lock(&events).push((node.clone(), Box::new(event)));
             full(local).with_guest(guest::Guest::new(name, make(local), publish))
         }));

@@ -30,9 +30,11 @@ pub(crate) fn run(peer: Peer, trial: u32, options: &Options) -> Result<[f64; 3]>
             sleep(POLL_INTERVAL).await;
         }
         sleep(SETTLE_TIME).await;
-        let (before, begin) = (used(&nodes), Instant::now());
+        let before = used(&nodes);
+        let begin = Instant::now();
         sleep(Duration::from_secs(options.idle)).await;
-        let (after, span) = (used(&nodes), begin.elapsed());
+        let after = used(&nodes);
+        let span = begin.elapsed();
         ensure!(converged(&nodes).await?, "a member was suspected while the cluster was idle");
         let node_seconds = span.as_secs_f64() * nodes.len() as f64;
         Ok(std::array::from_fn(|i| (after[i] - before[i]) / node_seconds))
@@ -42,7 +44,8 @@ pub(crate) fn run(peer: Peer, trial: u32, options: &Options) -> Result<[f64; 3]>
 /// Starts `n` nodes. The first is the seed for the others, which join as they start.
 async fn start(peer: Peer, n: u32, mut rng: Rng) -> Result<Vec<Node>> {
     let seed = Node::start(peer, "node-000".into(), None).await?;
-    let (at, begin) = (seed.local_addr(), Instant::now());
+    let at = seed.local_addr();
+    let begin = Instant::now();
     let start = |i| {
         let moment = begin + rng.between(Duration::ZERO, START_WINDOW);
         tokio::spawn(async move {

@@ -60,7 +60,8 @@ impl Cluster {
     /// Starts the next member in `all`, which lists the name and peer URL of every member.
     fn add(&mut self, all: &[(String, String)], state: &str) -> Result<()> {
         let (name, peers) = all[self.members.len()].clone();
-        let (clients, list) = (url()?, all.iter().map(|(name, url)| format!("{name}={url}")).collect::<Vec<_>>().join(","));
+        let clients = url()?;
+        let list = all.iter().map(|(name, url)| format!("{name}={url}")).collect::<Vec<_>>().join(",");
         let process = Command::new("etcd")
             .args(["--name", &name, "--initial-cluster", &list, "--initial-cluster-state", state])
             .args(["--listen-client-urls", &clients, "--advertise-client-urls", &clients])

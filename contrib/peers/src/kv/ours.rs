@@ -17,8 +17,10 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     async fn add(&mut self) -> Result<()> {
-        let (name, seeds) = (format!("n{}", self.nodes.len()), self.nodes.first().map(|node| node.local_addr().to_string()));
-        let (dir, config) = (self.dir.join(&name), Config { max: 8 << 30, ..Config::default() });
+        let name = format!("n{}", self.nodes.len());
+        let seeds = self.nodes.first().map(|node| node.local_addr().to_string());
+        let dir = self.dir.join(&name);
+        let config = Config { max: 8 << 30, ..Config::default() };
         self.nodes.push(Node::bind("127.0.0.1:0").name(name).seeds(seeds).data_dir(dir).kv(config).start().await?);
         Ok(())
     }

@@ -82,9 +82,11 @@ pub(crate) fn run<C: Cluster>(entries: u64, dir: &Path) -> Result<Figures> {
 /// Returns the sorted latencies, in milliseconds, until the second node sees a write and until the write is acknowledged.
 async fn one_by_one<C: Cluster>(cluster: &C) -> Result<[Vec<f64>; 2]> {
     let mut receiver = cluster.watch().await?;
-    let (mut seen, mut acknowledged) = (Vec::new(), Vec::new());
+    let mut seen = Vec::new();
+    let mut acknowledged = Vec::new();
     for i in 0..TIMED_WRITES {
-        let (key, begun) = (format!("timed/{i:018}"), Instant::now());
+        let key = format!("timed/{i:018}");
+        let begun = Instant::now();
         let millis = || begun.elapsed().as_secs_f64() * 1e3;
         let put = async { cluster.put(vec![key.clone()]).await.map(|()| millis()) };
         let observed = async {

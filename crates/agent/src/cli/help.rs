@@ -56,7 +56,8 @@ fn hide_below(parent: &str, command: Command, options: &[Arg]) -> Command {
 
 /// Replaces the list of commands in the help of `root` with [`GROUPS`].
 pub(super) fn grouped(root: Command) -> Command {
-    let (header, literal) = (root.get_styles().get_header(), root.get_styles().get_literal());
+    let header = root.get_styles().get_header();
+    let literal = root.get_styles().get_literal();
     let width = GROUPS.iter().flat_map(|(_, names)| *names).map(|name| name.len()).max().unwrap_or_default();
     let mut template = format!("{{about-with-newline}}\n{FIRST_STEPS}\n\n{{usage-heading}} {{usage}}\n");
     for (heading, names) in GROUPS {

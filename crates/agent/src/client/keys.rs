@@ -70,7 +70,8 @@ async fn run(
     saved: Option<String>,
     bar: &ProgressBar,
 ) -> Result<Outcome, Failure> {
-    let (start, mut outcome) = (Instant::now(), Outcome::default());
+    let start = Instant::now();
+    let mut outcome = Outcome::default();
     let mut next = NextRotationStep { force: options.force, key: saved, ..NextRotationStep::default() };
     for count in 0..MAX_STEPS {
         let step = take_step(connection, &next, options).await?;
@@ -81,12 +82,14 @@ async fn run(
             bar.set_position(done as u64 + 1);
             bar.set_message(format!("{} on {} members", step.phase, step.members));
         }
-        (next.epoch, next.key) = (step.epoch, step.key.clone());
+        next.epoch = step.epoch;
+        next.key = step.key.clone();
         outcome.resumed |= count == 0 && step.resumes;
         outcome.obstacles.retain(|known| step.obstacles.iter().all(|new| new.node != known.node));
         outcome.obstacles.extend(step.obstacles);
         if matches!(step.phase, Phase::Done | Phase::Blocked) {
-            let (complete, elapsed_ms) = (step.phase == Phase::Done, start.elapsed().as_millis() as u64);
+            let complete = step.phase == Phase::Done;
+            let elapsed_ms = start.elapsed().as_millis() as u64;
             let RotationStep { key, members, outdated_key_files, .. } = step;
             return Ok(Outcome { complete, key, members, outdated_key_files, elapsed_ms, ..outcome });
         }

@@ -79,10 +79,14 @@ pub(super) fn text(command: &Client, body: &Value) -> Result<(), Failure> {
 
 /// Formats an event of `/v1/stream` as one line.
 pub(super) fn stream_line(event: &Activity) -> String {
-    let (kind, name, why) = (&event.kind, or_empty(&event.name), or_empty(&event.why));
+    let kind = &event.kind;
+    let name = or_empty(&event.name);
+    let why = or_empty(&event.why);
     let member = event.member.as_ref().map(|member| format!("{} {}", member.name, first(&member.addresses))).unwrap_or_default();
-    let (node, value) = (or_empty(&event.node), or_empty(&event.value));
-    let (key, missed) = (state::key(&event.namespace, or_empty(&event.key)), event.missed.unwrap_or_default());
+    let node = or_empty(&event.node);
+    let value = or_empty(&event.value);
+    let key = state::key(&event.namespace, or_empty(&event.key));
+    let missed = event.missed.unwrap_or_default();
     let line = match kind {
         Kind::Event => {
             let payload = event.payload.as_deref().unwrap_or(or_empty(&event.payload_base64));

@@ -239,7 +239,8 @@ impl fmt::Display for Outcome {
 /// A signal from the terminal does not reach a command's process group, so the caller has to cancel its runs.
 pub(super) fn stop_signal() -> Result<impl Future<Output = ()>, Failure> {
     let listen = |kind| unix::signal(kind).map_err(|e| Failure::new(exit::FAILED, format!("cannot handle signals: {e}")));
-    let (mut interrupt, mut terminate) = (listen(SignalKind::interrupt())?, listen(SignalKind::terminate())?);
+    let mut interrupt = listen(SignalKind::interrupt())?;
+    let mut terminate = listen(SignalKind::terminate())?;
     let hangup = (!is_hangup_ignored()).then(|| listen(SignalKind::hangup())).transpose()?;
     Ok(async move {
         let hangup = async { hangup?.recv().await };

@@ -35,7 +35,8 @@ pub(super) async fn run(socket: Socket, agent: Option<&str>, namespace: &str, fo
     let initial: Namespace =
         socket.request(&Request::with_body("POST", path(namespace), &Reset { from_peers: true })).await?.decode()?;
     let writers = initial.left;
-    let (start, mut last) = (Instant::now(), (writers, Instant::now()));
+    let start = Instant::now();
+    let mut last = (writers, Instant::now());
     let poll = Request::get(path(namespace));
     let now = loop {
         let now = match find::agent(agent).await?.request(&poll).await?.decode() {

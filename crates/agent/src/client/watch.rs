@@ -116,7 +116,8 @@ async fn run_commands(
             () = stop.clone() => return Ok(ExitCode::SUCCESS),
             snapshot = scheduler.next() => snapshot,
         };
-        let (command, timeout) = (&options.command, options.timeout);
+        let command = &options.command;
+        let timeout = options.timeout;
         let invocation = Invocation { command, environment: &environment, input: &snapshot, timeout, capture: None };
         match invocation.run(stop.clone()).await.0 {
             Outcome::Cancelled => return Ok(ExitCode::SUCCESS),
@@ -139,7 +140,8 @@ impl Publisher {
         if self.problem.take().is_some() {
             eprintln!("bruit: the agent is synced; watching");
         }
-        (self.has_published, self.withdrawn) = (true, None);
+        self.has_published = true;
+        self.withdrawn = None;
         let mut line = serde_json::to_vec(snapshot).expect("plain data serializes to JSON");
         line.push(b'\n');
         if self.latest.borrow().as_deref() != Some(&line) {

@@ -5,7 +5,8 @@ use super::{Datagram, InputError, Position};
 pub(super) fn read(input: &[u8]) -> (Vec<Datagram>, Vec<InputError>) {
     let text: String = bruit::text::chars(input).map(|c| c.unwrap_or(char::REPLACEMENT_CHARACTER)).collect();
     let line_end = if text.contains('\n') { '\n' } else { '\r' };
-    let (mut found, mut errors) = (Vec::new(), Vec::new());
+    let mut found = Vec::new();
+    let mut errors = Vec::new();
     for (i, line) in text.split(line_end).enumerate() {
         let at = Position::Line(i + 1);
         match bytes(line) {
@@ -22,7 +23,8 @@ fn bytes(line: &str) -> Result<Vec<u8>, String> {
     if code.contains(char::REPLACEMENT_CHARACTER) {
         return Err("neither a pcap file nor hex: the line is not valid UTF-8".into());
     }
-    let (mut bytes, mut half) = (Vec::new(), None);
+    let mut bytes = Vec::new();
+    let mut half = None;
     for (column, c) in code.chars().enumerate().filter(|(_, c)| !c.is_whitespace() && *c != ':') {
         let error = || format!("column {}: {c:?} is not a hexadecimal digit", column + 1);
         let digit = c.to_digit(16).ok_or_else(error)? as u8;

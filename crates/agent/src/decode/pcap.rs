@@ -86,7 +86,8 @@ fn per_second(resolution: u8) -> u128 {
 }
 
 pub(super) fn read(input: &[u8], skips: &mut Skips) -> (Vec<Datagram>, Vec<InputError>) {
-    let (mut capture, mut errors) = (Capture::default(), Vec::new());
+    let mut capture = Capture::default();
+    let mut errors = Vec::new();
     let mut reader = match create_reader(INITIAL_BUFFER_BYTES, input) {
         Ok(reader) => reader,
         Err(error) => return (Vec::new(), vec![(Position::Packet(0), format!("the capture cannot be read: {error}"))]),

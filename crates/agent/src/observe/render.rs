@@ -68,7 +68,8 @@ pub(super) fn awaited(report: &Report) -> String {
 
 /// Returns a table of members, which all belong to one system.
 pub(super) fn members<'a>(members: impl Iterator<Item = &'a NamedMember>) -> Vec<String> {
-    let (mut endpoints, mut agents) = (Vec::new(), Vec::new());
+    let mut endpoints = Vec::new();
+    let mut agents = Vec::new();
     for named in members {
         match &named.member.details {
             Details::Cassandra(details) => endpoints.push(endpoint_row(named, details)),
@@ -102,7 +103,8 @@ fn endpoint_row(named: &NamedMember, details: &CassandraDetails) -> [String; 10]
 
 fn agent_row(named: &NamedMember, details: &SerfDetails) -> [String; 5] {
     let tags: Vec<_> = details.tags.iter().map(|(key, value)| format!("{key}={value}")).collect();
-    let (status, address) = (named.member.status.to_string(), cell(named.member.address));
+    let status = named.member.status.to_string();
+    let address = cell(named.member.address);
     [remote(&named.name), status, address, cell(details.incarnation), remote(&tags.join(","))]
 }
 

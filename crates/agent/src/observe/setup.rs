@@ -117,7 +117,8 @@ fn read_yaml(path: &Path, options: &CassandraOptions) -> Result<(cassandra::Conf
 async fn cassandra_client(mut config: cassandra::Config, options: &CassandraOptions, first_node: SocketAddr) -> Result<Client> {
     // The exchanges are printed after every answer, so each node has at most a few pending.
     let (sender, exchanges) = options.exchange.then(|| mpsc::channel(4 * MAX_NODES)).unzip();
-    (config.advertise, config.exchanges) = (options.advertise, sender);
+    config.advertise = options.advertise;
+    config.exchanges = sender;
     if let (Some(cert), Some(key), Some(ca)) = (&options.tls_cert, &options.tls_key, &options.tls_ca) {
         config.tls = Some(TlsFiles { cert: cert.clone(), key: key.clone(), ca: ca.clone() });
     }
@@ -126,7 +127,8 @@ async fn cassandra_client(mut config: cassandra::Config, options: &CassandraOpti
 
 /// Returns the addresses of `hosts`, of which there is at least one. A host that does not resolve is reported and skipped.
 pub(super) async fn resolve(hosts: &[String]) -> Result<Vec<SocketAddr>, Unresolved> {
-    let (mut seeds, mut errors) = (Vec::new(), Vec::new());
+    let mut seeds = Vec::new();
+    let mut errors = Vec::new();
     for (host, outcome) in hosts.iter().zip(join_all(hosts.iter().map(|host| lookup(host))).await) {
         match outcome {
             Ok(addresses) => seeds.extend(addresses),

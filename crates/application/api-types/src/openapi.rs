@@ -94,7 +94,8 @@ fn close(schema: &mut Schema) {
 }
 
 fn document() -> Value {
-    let (mut generators, mut paths) = (Generators::new(), json!({}));
+    let mut generators = Generators::new();
+    let mut paths = json!({});
     for operation in FEATURES.iter().flat_map(|operations| operations()) {
         operation.add_to(&mut paths, &mut generators);
     }

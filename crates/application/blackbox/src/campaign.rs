@@ -28,7 +28,8 @@ pub(crate) fn run(options: &Options) -> Result<ExitCode> {
         missing = sandbox::missing_for_power_cuts(&options)?;
         if !missing.is_empty() && episodes.len() > 1 {
             println!("skipped: {} episodes: this machine lacks {}", plan::POWER_CUT, missing.join(", "));
-            (options.skip_power_cuts, missing) = (true, Vec::new());
+            options.skip_power_cuts = true;
+            missing = Vec::new();
         }
     }
     if !missing.is_empty() {
@@ -43,8 +44,12 @@ fn run_rounds(options: &Options) -> Result<ExitCode> {
     let start = Instant::now();
     let max_rounds = options.rounds.unwrap_or(if options.duration.is_some() { u64::MAX } else { 1 });
     let (sender, results) = channel();
-    let (mut running, mut started) = (BTreeMap::new(), 0);
-    let (mut total, mut passed, mut failed, mut broken) = (Report::default(), 0, Vec::new(), Vec::new());
+    let mut running = BTreeMap::new();
+    let mut started = 0;
+    let mut total = Report::default();
+    let mut passed = 0;
+    let mut failed = Vec::new();
+    let mut broken = Vec::new();
     while options.keep_going || (failed.is_empty() && broken.is_empty()) {
         let left = options.duration.map(|duration| duration.saturating_sub(start.elapsed()));
         let has_time = started == 0 || left.is_none_or(|left| left >= MIN_ROUND);
@@ -103,7 +108,9 @@ fn read_report(child: Child) -> Result<Report> {
 }
 
 fn print_round(options: &Options, seed: u64, report: &Report) {
-    let (operations, faults, checks) = (report.operations.total(), report.faults.total(), report.checks.total());
+    let operations = report.operations.total();
+    let faults = report.faults.total();
+    let checks = report.checks.total();
     let result = if report.violations.is_empty() { "ok" } else { "FAILED" };
     println!("seed {seed}: {result} ({operations} operations, {faults} faults, {checks} checks)");
     if !report.violations.is_empty() {

@@ -100,7 +100,8 @@ impl History {
 
     /// Counts the operations and the faults by kind.
     pub(crate) fn counts(&self) -> (Counts, Counts) {
-        let (mut operations, mut faults) = (Counts::default(), Counts::default());
+        let mut operations = Counts::default();
+        let mut faults = Counts::default();
         for entry in &self.entries {
             let (counts, kind) = match &entry.event {
                 Event::Cluster(ClusterEvent::Fault(fault)) => (&mut faults, fault.kind()),

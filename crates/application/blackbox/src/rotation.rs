@@ -28,17 +28,22 @@ fn out_file() -> String {
 /// Starts a rotation, and kills the command `delay` after it has requested this step, counted from 1. The command reaches its
 /// agent through a relay, which counts the requests.
 pub(crate) fn interrupt(cx: &Context, node: Node, step: usize, delay: Duration) -> Result<()> {
-    let (start, socket) = (cx.history.now(), Path::new(ROOT).join("relay.sock"));
-    let (listener, mut agent) = (UnixListener::bind(&socket)?, UnixStream::connect(control_socket(node))?);
+    let start = cx.history.now();
+    let socket = Path::new(ROOT).join("relay.sock");
+    let listener = UnixListener::bind(&socket)?;
+    let mut agent = UnixStream::connect(control_socket(node))?;
     listener.set_nonblocking(true)?;
     let mut child =
         cx.client.spawn_at(&socket, &["keys", "rotate", "--out", &out_file()], &Path::new(ROOT).join("rotate.log"))?;
     let accepted = poll(DEADLINE, Duration::from_millis(5), || listener.accept().ok());
     let (mut command, _) = accepted.ok_or(io::Error::from(io::ErrorKind::TimedOut))?;
     command.set_nonblocking(false)?;
-    let (mut responses, mut to_command) = (agent.try_clone()?, command.try_clone()?);
+    let mut responses = agent.try_clone()?;
+    let mut to_command = command.try_clone()?;
     thread::spawn(move || (io::copy(&mut responses, &mut to_command), to_command.shutdown(Shutdown::Both)));
-    let (mut requests, mut buffer, mut requested) = (Vec::new(), [0; 4096], 0);
+    let mut requests = Vec::new();
+    let mut buffer = [0; 4096];
+    let mut requested = 0;
     while requested < step
         && let Ok(size @ 1..) = command.read(&mut buffer)
         && agent.write_all(&buffer[..size]).is_ok()
@@ -58,7 +63,8 @@ pub(crate) fn interrupt(cx: &Context, node: Node, step: usize, delay: Duration) 
 
 /// Tries to rotate while the nodes `down` are stopped.
 pub(crate) fn attempt(cx: &Context, node: Node, down: NodeSet) {
-    let (start, output) = (cx.history.now(), cx.client.cli(node, &["keys", "rotate", "-o", "json"], DEADLINE));
+    let start = cx.history.now();
+    let output = cx.client.cli(node, &["keys", "rotate", "-o", "json"], DEADLINE);
     let report: Value = output.as_ref().and_then(|output| serde_json::from_str(&output.stdout).ok()).unwrap_or_default();
     let obstacles = report["obstacles"].as_array().into_iter().flatten();
     let named = obstacles.filter_map(|obstacle| Node::parse(obstacle["node"].as_str()?)).collect();
@@ -68,7 +74,8 @@ pub(crate) fn attempt(cx: &Context, node: Node, down: NodeSet) {
 /// Records the keys after a restart, completes the rotation, and records them again. With `provisions`, the new key replaces the
 /// cluster's key file, as nodes that lose their data need.
 pub(crate) fn complete(cx: &Context, node: Node, provisions: bool) -> Result<()> {
-    let (start, out) = (cx.history.now(), out_file());
+    let start = cx.history.now();
+    let out = out_file();
     cx.history.record(start, history::Event::Keys(Event::Restarted(key_ids(cx))));
     // The command exits with 5 while a member is still regarded as down, and with 1 if the file's rotation was already complete.
     let rotate = || cx.client.cli(node, &["keys", "rotate", "--out", &out], DEADLINE).filter(|output| output.code <= 1);

@@ -37,7 +37,8 @@ pub(crate) fn run(options: &Options) -> Result<Report> {
         let _stop_clients = StopOnDrop(&cx);
         for workload in &workloads {
             for node in plan.layout.nodes.iter() {
-                let (cx, workload): (_, &dyn Workload) = (&cx, workload.as_ref());
+                let cx = &cx;
+                let workload: &dyn Workload = workload.as_ref();
                 scope.spawn(move || workload.follow(cx, node));
                 let Load { clients_per_node, max_think_time_ms } = workload.load();
                 for mut rng in (0..clients_per_node).map(|_| rng.fork()) {

@@ -23,7 +23,8 @@ impl MemoryScope {
     fn below(root: &Path) -> MemoryScope {
         let read = |file: &str| read_to_string(root.join(file)).unwrap_or_default();
         let directory = |file: PathBuf| Some(root.join(file.parent()?.strip_prefix("/").ok()?));
-        let (groups, mounts) = (read("proc/self/cgroup"), read("proc/self/mountinfo"));
+        let groups = read("proc/self/cgroup");
+        let mounts = read("proc/self/mountinfo");
         let container = |mount: &str| {
             let top = directory(limit_files(mount, &groups)?.pop()?)?;
             // The host's root cgroup has no `memory.current` in version 2, and is the only one with `release_agent` in version 1.

@@ -72,7 +72,8 @@ impl<T: Serialize> Writer<T> {
 /// Replaces the file `name` in `dir` with one of mode 0600, and syncs both. This blocks.
 pub(crate) fn replace(dir: &io::Result<File>, name: &str, contents: &[u8]) -> io::Result<()> {
     let dir = dir.as_ref().map_err(|error| io::Error::new(error.kind(), error.to_string()))?;
-    let (new, flags) = (format!("{name}.new"), OFlags::WRONLY | OFlags::CREATE | OFlags::TRUNC | OFlags::CLOEXEC);
+    let new = format!("{name}.new");
+    let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::TRUNC | OFlags::CLOEXEC;
     let mut file = File::from(openat(dir, &new, flags, Mode::RUSR | Mode::WUSR)?);
     file.write_all(contents)?;
     file.sync_all()?;

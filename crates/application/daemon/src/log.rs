@@ -41,7 +41,8 @@ impl Log {
         let panics = outbox.clone();
         // Report panics in the standard library's format, regardless of the log filter.
         std::panic::set_hook(Box::new(move |panic| {
-            let (thread, trace) = (std::thread::current(), Backtrace::capture());
+            let thread = std::thread::current();
+            let trace = Backtrace::capture();
             let trace = if trace.status() == BacktraceStatus::Captured { format!("{trace}") } else { String::new() };
             panics.put(format!("thread {:?} {panic}\n{trace}", thread.name().unwrap_or_default()).as_bytes());
         }));

@@ -23,7 +23,8 @@ impl MemoryLimit {
         let read = |file: &str| read_to_string(root.join(file)).unwrap_or_default();
         let machine = crate::process::field(&read("proc/meminfo"), "MemTotal:").ok();
         let machine = machine.map(|kib| MemoryLimit { bytes: kib << 10, file: None });
-        let (groups, mounts) = (read("proc/self/cgroup"), read("proc/self/mountinfo"));
+        let groups = read("proc/self/cgroup");
+        let mounts = read("proc/self/mountinfo");
         let cgroups = mounts.lines().filter_map(|mount| limit_files(mount, &groups)).flatten().filter_map(|file| {
             // Without a limit, version 2 has "max" and version 1 a huge number.
             let bytes = read_to_string(root.join(file.strip_prefix("/").ok()?)).ok()?.trim().parse().ok()?;
@@ -36,8 +37,10 @@ impl MemoryLimit {
 /// Returns the limit files of this process's cgroup and its ancestors, if the `mountinfo` line mounts the memory controller.
 pub(crate) fn limit_files(mount: &str, groups: &str) -> Option<Vec<PathBuf>> {
     let (mount, file_system) = mount.split_once(" - ")?;
-    let (mut mount, mut file_system) = (mount.split(' ').skip(3).map(unescape), file_system.split(' '));
-    let (mount_root, mount_point) = (mount.next()?, PathBuf::from(mount.next()?));
+    let mut mount = mount.split(' ').skip(3).map(unescape);
+    let mut file_system = file_system.split(' ');
+    let mount_root = mount.next()?;
+    let mount_point = PathBuf::from(mount.next()?);
     let has = |list: &str, name: &str| list.split(',').any(|item| item == name);
     // Above `memory.high` a process is throttled until it makes no progress.
     let (controller, names): (_, &[_]) = match (file_system.next()?, file_system.nth(1)?) {

@@ -56,7 +56,8 @@ pub(super) fn log_faults<'a>(faults: impl IntoIterator<Item = &'a Fault>) {
 /// Loads the settings on a separate thread, so that a hung mount blocks nothing else. The thread holds the reload lock until
 /// it finishes, so repeated reloads cannot pile up threads.
 async fn read(agent: &Agent) -> Result<(OwnedMutexGuard<()>, Loaded), Faults> {
-    let (options, running) = (agent.options.clone(), Running::of(&agent.loaded(), agent.node.local_addr()));
+    let options = agent.options.clone();
+    let running = Running::of(&agent.loaded(), agent.node.local_addr());
     let lock = Arc::clone(&agent.reloading);
     let reading = async {
         let guard = lock.lock_owned().await;
@@ -113,7 +114,8 @@ async fn apply(agent: &Agent, mut read: Loaded) -> Result<Reloaded, Refused> {
             .map(|k| k.name)
             .collect::<Vec<_>>()
     };
-    let (changed, restart) = (differs(true), differs(false));
+    let changed = differs(true);
+    let restart = differs(false);
     for feature in FEATURES {
         (feature.reload)(agent, &read.settings, &changed).await.map_err(Refused::Node)?;
     }

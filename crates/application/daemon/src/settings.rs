@@ -205,7 +205,8 @@ pub fn load(options: &AgentOptions, running: Option<&Running>) -> Result<Loaded,
 }
 
 fn load_with(options: &AgentOptions, running: Option<&Running>, variables: Vec<(String, OsString)>) -> Result<Loaded, Faults> {
-    let (mut faults, mut warnings) = (Faults::default(), Vec::new());
+    let mut faults = Faults::default();
+    let mut warnings = Vec::new();
     let mut layers = vec![defaults()];
     let had_settings = running.is_some_and(|running| running.has_file_settings);
     layers.push(config_path(options).map(|path| file::read(&path, had_settings, &mut faults)).unwrap_or_default());

@@ -120,7 +120,9 @@ async fn join_failed(node: &Node, contact: PeerId, reason: CloseReason) -> Activ
 /// Logs a journal entry at the level that suits its kind.
 pub(crate) fn log(entry: &Activity, uptime: Duration) {
     let member = entry.member.as_ref().map(|member| member.name.as_str()).or(entry.name.as_deref());
-    let (kind, address, why) = (&entry.kind, entry.address.as_deref(), entry.why.as_deref());
+    let kind = &entry.kind;
+    let address = entry.address.as_deref();
+    let why = entry.why.as_deref();
     match kind {
         Kind::Suspect => info!(target: LOG, member, by = entry.by.as_deref(), "suspect"),
         Kind::Dead => warn!(target: LOG, member, "dead"),

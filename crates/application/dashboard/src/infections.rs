@@ -78,7 +78,8 @@ impl Infections {
         let tracked = self.0.iter_mut().find(|tracked| event.id.as_ref() == Some(&tracked.event.id));
         let infection = tracked.and_then(|tracked| tracked.infections.iter_mut().find(|infection| infection.node == node));
         if let Some(infection) = infection.filter(|infection| infection.removed_ms.is_none()) {
-            (infection.state, infection.removed_ms) = (InfectionState::Removed, Some(at_ms(event)));
+            infection.state = InfectionState::Removed;
+            infection.removed_ms = Some(at_ms(event));
         }
     }
 

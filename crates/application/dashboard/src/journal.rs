@@ -115,7 +115,8 @@ impl Journal {
 
     /// Waits for the entry that follows sequence number `after`.
     pub(crate) async fn next(&self, after: u64) -> ReadResult {
-        let (mut newest, mut closed) = (self.newest.subscribe(), self.closed.subscribe());
+        let mut newest = self.newest.subscribe();
+        let mut closed = self.closed.subscribe();
         loop {
             if let Some(result) = self.try_next(after) {
                 return result;

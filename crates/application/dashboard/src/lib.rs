@@ -121,7 +121,8 @@ impl Observer {
 
     /// Records the events of `node` until it stops. Calls `on_event` with each event before recording it.
     pub async fn follow(&self, node: &Node, mut source: Events<Event>, mut on_event: impl FnMut(&Event)) {
-        let (mut departed, mut names) = (Departed::default(), NameCache::default());
+        let mut departed = Departed::default();
+        let mut names = NameCache::default();
         while let Some(event) = source.next().await {
             on_event(&event);
             if let Some(mut data) = activity::describe(node, &mut names, &event).await {

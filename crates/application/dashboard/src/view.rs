@@ -160,7 +160,8 @@ pub(super) async fn node(
 }
 
 async fn details(node: &Node, name: String, packets: Vec<api::Packet>) -> Result<NodeDetails, Stopped> {
-    let (members, now) = (node.members().await?, node.now());
+    let members = node.members().await?;
+    let now = node.now();
     let mut view: Vec<_> = members.iter().map(|m| convert::member(m, now)).collect();
     view.sort_by(|a, b| a.name.cmp(&b.name));
     let (health, queue) = node.handle().inspect(|full| (full.swim().health(), store_sizes(full))).await?;

@@ -101,7 +101,9 @@ impl Caller {
             return Ok(());
         }
         let held: Vec<String> = self.scopes().into_iter().flatten().map(|scope| format!("`{scope}`")).collect();
-        let (who, needed, held) = (self.identity(), scope.to_string(), held.join(", "));
+        let who = self.identity();
+        let needed = scope.to_string();
+        let held = held.join(", ");
         let detail = format!("{who} lacks the scope `{}`; it has {}", abridge(&needed).escape_debug(), abridge(&held));
         let problem = |detail| Problem::new(StatusCode::FORBIDDEN, ProblemCode::MissingScope, detail);
         Err(match self {

@@ -175,7 +175,8 @@ async fn serve(
     let refusals = Refusals::new();
     // Each connection holds a receiver.
     let shutdown = watch::Sender::new(());
-    let (mut draining, mut backlog) = (false, 0..BACKLOG);
+    let mut draining = false;
+    let mut backlog = 0..BACKLOG;
     loop {
         let accepted = if draining {
             // Drain the listen backlog: these connections are already established, and closing the listener would reset them.
@@ -208,7 +209,8 @@ async fn serve(
             () = sleep(SHUTDOWN_GRACE_PERIOD), if draining => break,
             _ = &mut stop_signal, if !draining => break,
         };
-        let (router, shutdown) = (router.clone(), shutdown.subscribe());
+        let router = router.clone();
+        let shutdown = shutdown.subscribe();
         match (permit, listener.certificate()) {
             (Some(permit), Some(certificate)) => {
                 _ = tokio::spawn(handle_tls(certificate, stream, caller, permit, router, shutdown))

@@ -69,7 +69,8 @@ impl Selection {
 
     pub(crate) fn on_answer(&mut self, node: SocketAddr) {
         if let Some(slot) = self.slots.iter_mut().find(|slot| slot.node == node) {
-            (slot.failing_since, slot.is_trial) = (None, false);
+            slot.failing_since = None;
+            slot.is_trial = false;
         }
         self.retry_at.remove(&node);
     }
@@ -108,7 +109,8 @@ impl Selection {
         }
         let running = present.filter(|named| named.member.status != Status::Failed).filter_map(|named| named.member.address);
         let running = self.seeds.iter().copied().filter(|seed| !self.redundant.contains(seed)).chain(running);
-        let (running, failed) = (self.candidates(running, now), self.candidates(reported_failed.iter().copied(), now));
+        let running = self.candidates(running, now);
+        let failed = self.candidates(reported_failed.iter().copied(), now);
         let awaits_trial = !views_differ && self.assign_trial(&failed, reported_failed, now);
         let unassigned = running.into_iter().filter(|node| !self.assign(*node, false, now)).count();
         awaits_trial || (unassigned > 0 && self.slots.iter().any(|slot| slot.failing_since.is_some()))

@@ -108,7 +108,8 @@ impl Tracker {
                 } else if self.selection.seeds().contains(&node) {
                     self.aliases.insert(node);
                 }
-                (answers.answered_at, self.answered_at) = (Some(now), Some(now));
+                answers.answered_at = Some(now);
+                self.answered_at = Some(now);
                 self.selection.on_answer(node);
             }
             Err(PollError::Denied(_)) if self.selection.abandon_trial(node) => {}
@@ -169,7 +170,8 @@ impl Tracker {
         let views: Vec<_> = current.map(|(node, view, _)| (node, view)).collect();
         let comparison = compare(&views);
 
-        (self.reported_failed, self.has_pending) = (comparison.reported_failed, comparison.has_pending);
+        self.reported_failed = comparison.reported_failed;
+        self.has_pending = comparison.has_pending;
 
         let mut previous = std::mem::take(&mut self.first_seen);
         self.report.disagreements.clear();
@@ -181,6 +183,7 @@ impl Tracker {
                 self.report.disagreements.push(Disagreement { kind, member, seconds: (now - since).as_secs(), values });
             }
         }
-        (self.report.members, self.report.events) = (comparison.members, comparison.events);
+        self.report.members = comparison.members;
+        self.report.events = comparison.events;
     }
 }

@@ -258,7 +258,8 @@ impl<'a> Aggregates<'a> {
     async fn query_once(&self, query: Query, deadline: Instant) -> Result<Summary, CallError> {
         let mut events = self.events()?;
         loop {
-            let (query, commands) = (query.clone(), self.node.handle().commands().clone());
+            let query = query.clone();
+            let commands = self.node.handle().commands().clone();
             let start = move |aggregate: &mut Aggregate, cx: &mut Context<'_, Aggregate>| {
                 let id = aggregate.query(cx, query, deadline.saturating_duration_since(Instant::now()))?;
                 Ok((
@@ -297,7 +298,8 @@ impl<'a> Aggregates<'a> {
     /// # Cancel safety
     /// Cancelling has the same effect as dropping the watch.
     pub async fn watch(&self, query: Query) -> Result<Watch, CallError> {
-        let (events, wanted) = (self.events()?, query.clone());
+        let events = self.events()?;
+        let wanted = query.clone();
         let commands = self.node.handle().commands().clone();
         let subscribe = move |aggregate: &mut Aggregate, cx: &mut Context<'_, Aggregate>| {
             aggregate.subscribe(cx, wanted.clone())?;

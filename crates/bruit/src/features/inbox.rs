@@ -224,7 +224,8 @@ impl Node {
     }
 
     pub(crate) async fn send(&self, to: PeerId, port: u8, payload: &[u8]) -> Result<(), CallError> {
-        let (message, inboxes) = (DirectMessage { port, payload: payload.into() }, Arc::clone(self.inboxes()));
+        let message = DirectMessage { port, payload: payload.into() };
+        let inboxes = Arc::clone(self.inboxes());
         message.check()?;
         if to == self.handle().record().id() {
             return inboxes.take(to, message);

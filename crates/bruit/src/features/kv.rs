@@ -203,7 +203,8 @@ impl Status {
     }
 
     pub(crate) fn of(kv: &Kv) -> Status {
-        let (table, (unsaved, failing)) = (kv.table(), kv.unsaved());
+        let table = kv.table();
+        let (unsaved, failing) = kv.unsaved();
         Status {
             stage: kv.stage(),
             id: kv.id(),
@@ -313,7 +314,8 @@ impl Database<'_> {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn list(&self, prefix: &str, after: Option<&str>, limit: usize) -> Result<Vec<Entry>, CallError> {
-        let (prefix, after) = (prefix.to_owned(), after.map(str::to_owned));
+        let prefix = prefix.to_owned();
+        let after = after.map(str::to_owned);
         Ok(self.inspect(move |kv| Entry::list(kv, &prefix, after.as_deref(), limit)).await??)
     }
 

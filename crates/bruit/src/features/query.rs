@@ -189,7 +189,8 @@ impl Node {
     }
 
     async fn start_query(&self, query: Query) -> Result<Replies, QueryError> {
-        let (router, commands) = (Arc::clone(self.query_router()), self.handle().commands().clone());
+        let router = Arc::clone(self.query_router());
+        let commands = self.handle().commands().clone();
         Ok(self.handle().command(move |full, cx| router.ask(full, cx, query, Some(commands))).await??)
     }
 

@@ -71,7 +71,8 @@ impl State<'_> {
     /// # Cancel safety
     /// The key may or may not have been set.
     pub async fn set(&self, key: &str, value: &str) -> Result<u64, CallError> {
-        let (key, value) = (Key::own(key), value.to_owned());
+        let key = Key::own(key);
+        let value = value.to_owned();
         self.0.command(move |full, cx| operations::set(full, cx, &key, &value)).await?
     }
 
@@ -85,7 +86,8 @@ impl State<'_> {
     /// # Cancel safety
     /// The key may or may not have been set.
     pub async fn set_in(&self, namespace: &str, key: &str, value: &str) -> Result<u64, CallError> {
-        let (key, value) = (Key::shared(namespace, key), value.to_owned());
+        let key = Key::shared(namespace, key);
+        let value = value.to_owned();
         let write = (key.clone(), Some(value.clone()));
         self.write_shared(write, move |full, cx| operations::set_in(full, cx, &key, &value)).await
     }
@@ -140,7 +142,8 @@ impl State<'_> {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn get(&self, node: &str, key: &str) -> Result<Option<Value>, Stopped> {
-        let (node, key) = (PeerId::named(node), key.to_owned());
+        let node = PeerId::named(node);
+        let key = key.to_owned();
         self.0.inspect(move |full| full.state()?.get(node, &key).cloned()).await
     }
 
@@ -152,7 +155,8 @@ impl State<'_> {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn get_in(&self, namespace: &str, key: &str) -> Result<Option<SharedValue>, Stopped> {
-        let (namespace, key) = (namespace.to_owned(), key.to_owned());
+        let namespace = namespace.to_owned();
+        let key = key.to_owned();
         self.0.inspect(move |full| operations::get_in(full, &namespace, &key)).await
     }
 
@@ -199,7 +203,8 @@ impl State<'_> {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn phi(&self) -> Result<BTreeMap<PeerId, Option<HeartbeatStats>>, Stopped> {
-        let (me, now) = (self.0.record().id(), self.0.now());
+        let me = self.0.record().id();
+        let now = self.0.now();
         self.0
             .inspect(move |full| {
                 let Some(state) = full.state() else { return BTreeMap::new() };

@@ -43,7 +43,8 @@ pub(crate) fn map_mismatch(address: SocketAddr, why: Mismatch) -> Option<Event> 
 
 /// Reports each increase of the number of missed events.
 pub(crate) fn report_missed() -> Inspect<Full, Event> {
-    let (mut reported, mut next_report) = (0, Instant::now());
+    let mut reported = 0;
+    let mut next_report = Instant::now();
     Box::new(move |full| {
         let missed = full.events().missed();
         if missed == reported || Instant::now() < next_report {
@@ -59,7 +60,8 @@ pub(crate) async fn send_rate_limited<R: Send + 'static>(
     handle: &Handle<Full, Event>,
     send: impl Fn(&mut Full, &mut Context<'_, Full>) -> Result<R, Refused> + Send + Sync + 'static,
 ) -> Result<R, CallError> {
-    let (send, end) = (Arc::new(send), Instant::now() + RATE_LIMIT_TIMEOUT);
+    let send = Arc::new(send);
+    let end = Instant::now() + RATE_LIMIT_TIMEOUT;
     loop {
         let send = Arc::clone(&send);
         let turn =

@@ -33,7 +33,9 @@ impl Node {
     pub async fn join<S: AsRef<str>>(&self, seeds: impl IntoIterator<Item = S>) -> Result<(), JoinError> {
         let end = Instant::now() + Node::JOIN_MAX;
         let seeds: Vec<String> = seeds.into_iter().flat_map(|text| address::seeds(text.as_ref())).collect();
-        let (mut addresses, mut failed, mut unresolved) = (Vec::new(), JoinFailures::default(), None);
+        let mut addresses = Vec::new();
+        let mut failed = JoinFailures::default();
+        let mut unresolved = None;
         for (seed, found) in seeds.iter().zip(resolve_all(&seeds, end).await) {
             match found.into_result() {
                 Ok(found) => {

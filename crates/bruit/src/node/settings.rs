@@ -83,7 +83,8 @@ impl Builder {
     /// Applies the membership and event settings for a type of network. The default is [`Profile::Lan`].
     pub fn profile(mut self, profile: Profile) -> Builder {
         let CoreConfig { swim, events, .. } = CoreConfig::of(profile);
-        (self.config.swim, self.config.events.quiet) = (swim, events.quiet);
+        self.config.swim = swim;
+        self.config.events.quiet = events.quiet;
         self
     }
 

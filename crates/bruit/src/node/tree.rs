@@ -92,7 +92,8 @@ impl Node {
     /// # Cancel safety
     /// No further members are queried.
     pub async fn event_tree(&self, id: EventId) -> Result<Tree, Stopped> {
-        let (mut events, now) = (self.events(), self.now());
+        let mut events = self.events();
+        let now = self.now();
         let end = Instant::now() + TIMEOUT;
         let mut survey = self.handle().inspect(move |full| Survey::new(full, id, now)).await?;
         while Instant::now() < end && !survey.is_done() {
@@ -151,7 +152,8 @@ impl Survey {
         let node = self.name(peer);
         match trace {
             Some(Trace { via, hop, held }) => {
-                let (via, ago) = (via.map(|via| self.name(via)), Duration::from_millis(held.into()));
+                let via = via.map(|via| self.name(via));
+                let ago = Duration::from_millis(held.into());
                 self.tree.branches.push(Branch { node, via, hop, ago });
             }
             None => self.tree.lacking.push(node),

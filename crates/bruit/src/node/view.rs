@@ -34,7 +34,8 @@ impl Node {
     /// This method is cancel safe.
     pub async fn view(&self) -> Result<Option<View>, Stopped> {
         let read = self.handle().inspect(|full| {
-            let (core, view) = (full.core(), full.core().view()?);
+            let core = full.core();
+            let view = full.core().view()?;
             let by_name = |mut records: Vec<Arc<Record>>| {
                 records.sort_unstable_by(|a, b| a.name().cmp(b.name()));
                 records

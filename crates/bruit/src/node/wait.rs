@@ -137,10 +137,12 @@ impl Node {
             deadline = self.time_left_with_cluster(deadline).await?;
         }
         let mut subscription = self.events();
-        let (name, payload) = (name.to_owned(), payload.as_ref().to_vec());
+        let name = name.to_owned();
+        let payload = payload.as_ref().to_vec();
         let commands = self.handle().commands().clone();
         let sent = send_rate_limited(self.handle(), move |full, cx| {
-            let (addressed, group) = (addressed(full, &group, coverage), group.clone());
+            let addressed = addressed(full, &group, coverage);
+            let group = group.clone();
             let id = full.in_events(cx, |events, cx| events.event_covered(cx, &name, &payload, group))?;
             let slot =
                 ReleaseOnDrop::new(commands.clone(), move |full, cx| full.in_events(cx, |events, _| events.cancel_coverage(id)));

@@ -108,7 +108,8 @@ impl ConnectionContext {
     /// Spawns the task for an outgoing connection.
     pub(crate) fn connect(&self, stream: StreamId, peer: SocketAddr, attempt: BoxFuture<Result<Stream>>) -> Connection {
         let outbox = Arc::<Outbox>::default();
-        let (context, unwritten) = (self.clone(), Arc::clone(&outbox));
+        let context = self.clone();
+        let unwritten = Arc::clone(&outbox);
         let task = self.platform.spawn(Box::pin(async move {
             match attempt.await {
                 Ok(socket) => {

@@ -325,7 +325,8 @@ impl Bound {
 
     /// Returns a blocking function that reads the data directory.
     pub(crate) fn loader(&self) -> impl FnOnce() -> io::Result<Loaded> + Send + use<> {
-        let (dir, separate_log) = (self.dir.clone(), self.driver.separate_log.clone());
+        let dir = self.dir.clone();
+        let separate_log = self.driver.separate_log.clone();
         move || match dir {
             Some(dir) => dir.load(separate_log).map(|(start_writers, found)| (Some(start_writers), found)),
             None => Ok(Loaded::default()),
@@ -359,7 +360,8 @@ impl Bound {
     ) -> Result<Handle<P, E>, StartError> {
         let Bound { driver, platform, dir: _lock, sockets, mut local, settings } = self;
         local.restored = found.restored;
-        let (at, record) = (sockets.local(), Arc::clone(&local.record));
+        let at = sockets.local();
+        let record = Arc::clone(&local.record);
         let faults = InjectedFaults::none(local.seed, record.id());
         let mut node = Node::new(settings, make(&mut local), Box::new(NoPeers));
         // A socket that is bound to `[::]` serves both families.

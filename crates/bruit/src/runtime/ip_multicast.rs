@@ -51,7 +51,8 @@ fn join_v4(group: SocketAddrV4, local: IpAddr, udp: &UdpSocket) -> Result<(UdpSo
         IpAddr::V6(_) => return Err(other_family()),
     };
     let listener = listen(group.into())?;
-    let (receiver, sender) = (SockRef::from(&listener), SockRef::from(udp));
+    let receiver = SockRef::from(&listener);
+    let sender = SockRef::from(udp);
     receiver.join_multicast_v4(group.ip(), &link)?;
     // Ignore memberships that other sockets have on other links.
     #[cfg(target_os = "linux")]
@@ -68,8 +69,10 @@ fn join_v6(mut group: SocketAddrV6, local: SocketAddrV6, udp: &UdpSocket) -> Res
         let scope = Some(local.scope_id()).filter(|scope| *scope != 0);
         group.set_scope_id(scope.or_else(|| Interfaces::read().index_of((*local.ip()).into())).unwrap_or(0));
     }
-    let (listener, link) = (listen(group.into())?, group.scope_id());
-    let (receiver, sender) = (SockRef::from(&listener), SockRef::from(udp));
+    let listener = listen(group.into())?;
+    let link = group.scope_id();
+    let receiver = SockRef::from(&listener);
+    let sender = SockRef::from(udp);
     receiver.join_multicast_v6(group.ip(), link)?;
     #[cfg(target_os = "linux")]
     receiver.set_multicast_all_v6(false)?;

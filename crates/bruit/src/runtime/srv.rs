@@ -66,9 +66,11 @@ async fn lookup_with(resolver: Arc<Resolver>, service: &str, deadline: Instant) 
         Ok(targets) => targets,
         Err(error) => return Err(error).into(),
     };
-    let (mut tasks, permits) = (JoinSet::new(), Arc::new(Semaphore::new(CONCURRENT_TARGETS)));
+    let mut tasks = JoinSet::new();
+    let permits = Arc::new(Semaphore::new(CONCURRENT_TARGETS));
     for (position, srv) in targets.into_iter().enumerate() {
-        let (resolver, permits) = (Arc::clone(&resolver), Arc::clone(&permits));
+        let resolver = Arc::clone(&resolver);
+        let permits = Arc::clone(&permits);
         tasks.spawn(async move {
             let addresses = async {
                 let _permit = permits.acquire().await;
@@ -129,7 +131,8 @@ fn by_weight(mut group: Vec<SRV>, rng: &mut Rng) -> Vec<SRV> {
 
 /// Whether one of the first addresses accepts a connection. One on this host does not count, since it may be this node.
 async fn is_reachable(addresses: &[SocketAddr], deadline: Instant) -> bool {
-    let (mut attempts, deadline) = (JoinSet::new(), deadline.min(Instant::now() + CONNECT_TIMEOUT));
+    let mut attempts = JoinSet::new();
+    let deadline = deadline.min(Instant::now() + CONNECT_TIMEOUT);
     for address in addresses.iter().copied().take(MAX_CONNECTS) {
         attempts.spawn(timeout_at(deadline, async move {
             Ok::<_, Error>(TcpStream::connect(address).await?.local_addr()?.ip() != address.ip())

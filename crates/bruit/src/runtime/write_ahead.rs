@@ -117,7 +117,8 @@ struct RingFile {
 
 impl RingFile {
     fn open(dir: &Path, capacity: usize) -> io::Result<RingFile> {
-        let (path, lock) = (dir.join(FILE_NAME), dir.join(LOCK_FILE));
+        let path = dir.join(FILE_NAME);
+        let lock = dir.join(LOCK_FILE);
         let lock = (File::open(&lock)?, lock);
         Ok(RingFile { path, lock, file: None, len: capacity + 1, next_slot: 0, is_failing: false, last_logged: None })
     }
@@ -173,7 +174,8 @@ impl RingFile {
             }
             file.seek(SeekFrom::Start((self.next_slot * SLOT_SIZE) as u64))?;
             file.write_all(&bytes)?;
-            (self.next_slot, slots) = (end % self.len, rest);
+            self.next_slot = end % self.len;
+            slots = rest;
         }
         self.file = Some(file);
         Ok(())

@@ -33,7 +33,8 @@ pub(super) struct Process {
 
 impl Assembly {
     fn add_features(&mut self, full: Full, local: &mut Local) -> Full {
-        let (membership, tags) = (full.core().membership(), local.record.tags());
+        let membership = full.core().membership();
+        let tags = local.record.tags();
         #[cfg_attr(not(feature = "service"), allow(unused_mut))]
         let mut settings = self.settings.clone();
         #[cfg(feature = "service")]

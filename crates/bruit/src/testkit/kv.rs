@@ -93,7 +93,8 @@ impl SimDatabase<'_> {
     /// # Errors
     /// Fails like [`Database::write`](crate::kv::Database::write).
     pub fn write(&mut self, write: Write) -> Result<Written, CallError> {
-        let (waiters, write) = (self.waiters()?, write.validate()?);
+        let waiters = self.waiters()?;
+        let write = write.validate()?;
         let pending = self.0.command(|full, cx| waiters.submit(full, cx, write))??;
         pending.map_or(Ok(Written::skipped()), |pending| self.wait(pending))
     }

@@ -72,7 +72,8 @@ impl SimNode<'_> {
     }
 
     pub(super) fn send(&mut self, to: PeerId, port: u8, payload: &[u8]) -> Result<(), CallError> {
-        let (message, inboxes) = (DirectMessage { port, payload: payload.into() }, self.inboxes());
+        let message = DirectMessage { port, payload: payload.into() };
+        let inboxes = self.inboxes();
         message.check()?;
         if to == self.id() {
             return inboxes.take(to, message);

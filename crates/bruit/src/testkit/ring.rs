@@ -36,7 +36,8 @@ impl SimNode<'_> {
 
     /// Computes the ring, unless its members are the same as when it was last read.
     fn ring_snapshot(&self) -> Result<Arc<RingSnapshot>, CallError> {
-        let (state, process) = (self.ring_state()?, self.process());
+        let state = self.ring_state()?;
+        let process = self.process();
         if state.has_departed() {
             return Ok(Arc::new(RingSnapshot::empty(self.id())));
         }
@@ -90,7 +91,8 @@ impl SimRing<'_> {
     /// # Errors
     /// Fails like [`RingHandle::set_status`](crate::ring::RingHandle::set_status).
     pub fn set_status(&mut self, status: RingStatus) -> Result<(), CallError> {
-        let (status, me) = (self.command(status, None)?, self.0.id());
+        let status = self.command(status, None)?;
+        let me = self.0.id();
         self.wait_for(|snapshot| snapshot.get(me).is_some_and(|me| me.standing == status && me.is_live()));
         Ok(())
     }

@@ -157,7 +157,8 @@ impl Filter {
 ///
 /// `?` matches one UTF-8 character: a lead byte and its continuation bytes.
 fn matches(glob: &[u8], text: &[u8]) -> bool {
-    let (mut g, mut t) = (0, 0);
+    let mut g = 0;
+    let mut t = 0;
     let mut star = None;
     while t < text.len() {
         match glob.get(g) {

@@ -41,7 +41,8 @@ impl Symbol {
 
     /// Returns the infinite ascending sequence of cells that the symbol maps to.
     fn cells(self) -> impl Iterator<Item = usize> {
-        let (mut rng_state, mut next) = (self.key_hash ^ u64::from(self.fingerprint).rotate_left(32), 0u32);
+        let mut rng_state = self.key_hash ^ u64::from(self.fingerprint).rotate_left(32);
+        let mut next = 0u32;
         std::iter::from_fn(move || {
             let at = next;
             rng_state = rng_state.wrapping_add(0x9E37_79B9_7F4A_7C15);
@@ -122,7 +123,8 @@ impl RatelessIblt {
     pub fn estimate(&self, local_len: u64, counts: &[u8; RatelessIblt::COUNTED], remote_len: u64) -> u64 {
         let size_difference = local_len as f64 - remote_len as f64;
         let square = |at: usize| {
-            let (density, seen) = (DENSITY[at], self.counts[at].wrapping_sub(counts[at]));
+            let density = DENSITY[at];
+            let seen = self.counts[at].wrapping_sub(counts[at]);
             let expected = size_difference * density;
             let rounded = expected.round();
             // Cast through `i64` so that values above 255 wrap instead of saturating.
@@ -147,7 +149,8 @@ impl RatelessIblt {
     /// Only a checksum of the sets can confirm that the result is correct and complete.
     pub fn difference(&self, theirs: &[Option<u128>]) -> Option<Vec<Symbol>> {
         let mut cells: Vec<_> = theirs.iter().zip(&self.cells).map(|(theirs, mine)| theirs.map(|cell| cell ^ mine)).collect();
-        let (mut found, mut work) = (Vec::new(), 64 * cells.len());
+        let mut found = Vec::new();
+        let mut work = 64 * cells.len();
         let mut candidates: Vec<usize> = (0..cells.len()).rev().collect();
         while let Some(at) = candidates.pop() {
             let Some(symbol) = cells[at].and_then(Symbol::from_pure_cell) else { continue };
@@ -178,8 +181,10 @@ const DENSITY: [f64; RatelessIblt::COUNTED] = {
     while at < RatelessIblt::COUNTED {
         let mut before = 0;
         while before < at {
-            let (from, to) = (before as f64 + 1.5, at as f64 + 1.5);
-            let (at_least, beyond) = (from / (to - 1.0), from / to);
+            let from = before as f64 + 1.5;
+            let to = at as f64 + 1.5;
+            let at_least = from / (to - 1.0);
+            let beyond = from / to;
             density[at] += density[before] * (at_least * at_least - beyond * beyond);
             before += 1;
         }

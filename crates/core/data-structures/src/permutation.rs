@@ -46,7 +46,8 @@ impl Permutation {
 
     fn pass(&self, x: u64) -> u64 {
         let mask = (1 << self.half_bits) - 1;
-        let (mut left, mut right) = (x >> self.half_bits, x & mask);
+        let mut left = x >> self.half_bits;
+        let mut right = x & mask;
         for round in 0..ROUNDS {
             (left, right) = (right, left ^ (mix(self.key ^ mix(right | round << 40)) & mask));
         }

@@ -53,7 +53,8 @@ impl Roster {
     pub fn count_below(&self, id: PeerId) -> usize {
         let Some(last) = self.buckets.len().checked_sub(2) else { return 0 };
         let k = bucket(id, last + 1);
-        let (first, end) = (self.buckets[k] as usize, self.buckets[k + 1] as usize);
+        let first = self.buckets[k] as usize;
+        let end = self.buckets[k + 1] as usize;
         first + self.ids[first..end].partition_point(|other| *other < id)
     }
 

@@ -192,7 +192,8 @@ pub struct Session<S, W, I> {
 
 impl<S: Default, W, I> Session<S, W, I> {
     fn new(started: Time, stream: StreamId, peer: Option<PeerId>, stage: Stage) -> Self {
-        let (outbound, queue) = (stage == Stage::Connecting, VecDeque::new());
+        let outbound = stage == Stage::Connecting;
+        let queue = VecDeque::new();
         Session { peer, transferred: false, state: S::default(), outbound, stream, started, peer_turns: 0, queue, stage }
     }
 

@@ -64,7 +64,8 @@ impl Segment {
 
     /// Returns the index of the part that contains `offset`.
     fn part_index(self, fan_out: u32, offset: u64) -> u128 {
-        let (parts, into) = (self.parts(fan_out), u128::from(offset - self.start));
+        let parts = self.parts(fan_out);
+        let into = u128::from(offset - self.start);
         let i = into * parts / self.width;
         // Part boundaries are rounded down, so the offset may belong to the next part.
         if self.width * (i + 1) / parts <= into { i + 1 } else { i }
@@ -84,7 +85,8 @@ impl SpanningTree<'_> {
     /// Returns the local node's parent and children.
     pub fn edges(&self) -> Edges {
         let mut holder = self.root_node();
-        let (mut segment, mut parent) = (Segment::ALL, None);
+        let mut segment = Segment::ALL;
+        let mut parent = None;
         while holder != self.me {
             if self.direct_children(segment, holder).is_some() {
                 return Edges { parent: Some(holder), children: Vec::new() };
@@ -92,7 +94,8 @@ impl SpanningTree<'_> {
             segment = self.narrow(segment, holder);
             let part = segment.part(self.fan_out, segment.part_index(self.fan_out, self.offset(self.me)));
             parent = Some(holder);
-            (holder, segment) = (self.after(part, holder).unwrap_or(self.me), part);
+            holder = self.after(part, holder).unwrap_or(self.me);
+            segment = part;
         }
         Edges { parent, children: self.children(segment, holder).into_iter().map(|child| child.0).collect() }
     }
@@ -123,7 +126,8 @@ impl SpanningTree<'_> {
     /// Narrows a segment until the holder's descendants no longer all fall into one of its parts.
     fn narrow(&self, mut segment: Segment, holder: PeerId) -> Segment {
         let (Some(first), Some(last)) = (self.after(segment, holder), self.last(segment)) else { return segment };
-        let (first, last) = (self.offset(first), self.offset(last));
+        let first = self.offset(first);
+        let last = self.offset(last);
         while segment.width > 1 {
             let i = segment.part_index(self.fan_out, first);
             if i != segment.part_index(self.fan_out, last) {

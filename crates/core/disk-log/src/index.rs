@@ -100,7 +100,8 @@ impl Index {
 
     fn find(&self, key: &[u8]) -> Found {
         let hash = self.hash(key);
-        let (tag, mask) = (hash >> 32 << 32, self.slots.len() - 1);
+        let tag = hash >> 32 << 32;
+        let mask = self.slots.len() - 1;
         for slot in (0..MAX_PROBES).map(|probe| (hash as usize).wrapping_add(probe) & mask) {
             let found = self.slots[slot];
             if found == 0 {

@@ -43,9 +43,11 @@ pub(crate) fn read(medium: &mut impl Medium, file: LogFile, length: usize) -> io
     let mut found = Contents { start: log_entry::start(&prefix[..read]), length, ..Contents::default() };
     if !prefix.starts_with(MAGIC) || found.start > length {
         Damage::add(&mut found.damage, "an invalid log header", 0, length.min(MAGIC.len()));
-        (found.start, found.corrupt) = (found.start.min(length), true);
+        found.start = found.start.min(length);
+        found.corrupt = true;
     }
-    let (mut load, mut scan) = (Load::default(), Scan::new(file, found.start));
+    let mut load = Load::default();
+    let mut scan = Scan::new(file, found.start);
     loop {
         let record = scan.at();
         match scan.next(medium, length)? {
@@ -112,7 +114,8 @@ impl Load {
                 self.bytes.push(IS_REFERENCE);
             }
         }
-        let (key, value) = (change.key.len() as u32, (self.bytes.len() - at - change.key.len()) as u32);
+        let key = change.key.len() as u32;
+        let value = (self.bytes.len() - at - change.key.len()) as u32;
         self.pending.push(Pending { prefix: u64::from_be_bytes(prefix), at, key, value });
         if self.bytes.len() + self.pending.len() * size_of::<Pending>() >= MIN_PENDING.max(self.size / 8) {
             self.merge();
@@ -137,7 +140,8 @@ impl Load {
         self.merge();
         drop((self.pending, self.bytes));
         let number = |bytes: &[u8]| usize::from_ne_bytes(*bytes.first_chunk().expect("a reference has two numbers"));
-        let (mut rows, mut placeholder) = (SortedRows::default(), Vec::new());
+        let mut rows = SortedRows::default();
+        let mut placeholder = Vec::new();
         let expand = |key: &[u8], value: &[u8]| {
             let value = match value.split_last() {
                 Some((&IS_VALUE, value)) => value,

@@ -60,7 +60,8 @@ impl<'a, M: Medium> Salvage<'a, M> {
 
     /// Examines a damaged record. Returns the offset at which the log continues, and whether the record is a torn append.
     pub(crate) fn diagnose(&mut self) -> io::Result<(usize, bool)> {
-        let (at, end) = (self.at, self.end);
+        let at = self.at;
+        let end = self.end;
         if self.get(at, HEADER)?.len() < HEADER {
             return Ok((end, true));
         }
@@ -90,7 +91,8 @@ impl<'a, M: Medium> Salvage<'a, M> {
 
     /// Follows the changes of the record, up to offset `limit`.
     fn walk(&mut self, limit: usize) -> io::Result<Walk> {
-        let (mut walk, body) = (Walk::default(), self.at + HEADER);
+        let mut walk = Walk::default();
+        let body = self.at + HEADER;
         let length = self.get(self.at, HEADER)?.first_chunk().map_or(0, |length| u32::from_le_bytes(*length) as usize);
         let mut boundary = body;
         while let Some(next) = self.change_end(boundary)? {
@@ -159,7 +161,8 @@ impl<'a, M: Medium> Salvage<'a, M> {
 
     /// Returns the offset of the next record that has a position tag, or the end of the log.
     fn find_tag(&mut self) -> io::Result<usize> {
-        let (mut from, first) = (self.at + 1, tag(0)[0]);
+        let mut from = self.at + 1;
+        let first = tag(0)[0];
         loop {
             let bytes = self.get(from, READ_SIZE / 4)?;
             if bytes.len() < HEADER + TAG {

@@ -44,7 +44,8 @@ impl Scan {
 
     /// Continues at the record at offset `at`.
     pub(crate) fn seek(&mut self, at: usize) {
-        (self.at, self.tagged) = (at, false);
+        self.at = at;
+        self.tagged = false;
     }
 
     /// Returns the next record or damaged range of a log that should be `end` bytes long.
@@ -65,7 +66,8 @@ impl Scan {
         };
         let Some(size) = intact else {
             let (next, torn) = salvage.diagnose()?;
-            (self.at, self.seen_damage) = (next, true);
+            self.at = next;
+            self.seen_damage = true;
             let why = match (torn, size) {
                 (true, _) => "a torn record",
                 (false, Some(_)) => "a record with a wrong checksum",
@@ -74,7 +76,8 @@ impl Scan {
             return Ok(Some(Found::Damaged { why, length: next - at, torn }));
         };
         let body = self.read_buffer.get(medium, at + HEADER, size - HEADER, end)?;
-        (self.at, self.tagged) = (at + size, body.starts_with(&tag(at)));
+        self.at = at + size;
+        self.tagged = body.starts_with(&tag(at));
         let skipped = if self.tagged { TAG } else { 0 };
         Ok(Some(Found::Record { changes: &body[skipped..], at: at + HEADER + skipped }))
     }

@@ -308,7 +308,8 @@ impl<M: Medium> Table<M> {
         self.medium.sync_next()?;
         let aside = if set_aside { self.medium.set_aside()? } else { String::new() };
         self.medium.replace()?;
-        (self.start, self.length) = (MAGIC.len(), next.length());
+        self.start = MAGIC.len();
+        self.length = next.length();
         self.largest = self.largest.min(self.length);
         Ok(aside)
     }

@@ -42,9 +42,11 @@ impl BlockedTcp {
         }
         if self.confirmed == 0 || now.since(self.last) > EVIDENCE_LIFETIME {
             self.peers.clear();
-            (self.confirmed, self.first) = (0, now);
+            self.confirmed = 0;
+            self.first = now;
         }
-        (self.confirmed, self.last) = (self.confirmed.saturating_add(1), now);
+        self.confirmed = self.confirmed.saturating_add(1);
+        self.last = now;
         if !self.peers.contains(&peer) && self.peers.len() < MAX_PEERS {
             self.peers.push(peer);
         }

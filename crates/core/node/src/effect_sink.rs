@@ -86,7 +86,10 @@ impl<P: Protocol> EffectSink<P> {
     /// Stores a packet's plaintext `body` in the tap.
     pub(crate) fn tap(&mut self, direction: Direction, peer: Destination, packet: &[u8], body: Vec<u8>) {
         let Destination { peer, address } = peer;
-        let (number, at, bytes, sealed) = (0, self.now, packet.len(), is_encrypted(packet));
+        let number = 0;
+        let at = self.now;
+        let bytes = packet.len();
+        let sealed = is_encrypted(packet);
         if let Some(tap) = &mut self.tap {
             tap.push(Tapped { number, at, direction, peer, address, bytes, sealed, body });
         }

@@ -62,7 +62,8 @@ impl Failures {
             self.suppressed += 1;
         } else {
             self.recent.push((now, failure));
-            (self.unread, self.suppressed) = (self.unread + 1, 0);
+            self.unread = self.unread + 1;
+            self.suppressed = 0;
         }
     }
 

@@ -390,7 +390,8 @@ where
     pub fn stream_opened(&mut self, now: Now, stream: StreamId) {
         self.enter(now);
         let Some(s) = self.effects.streams.get(stream).filter(|s| !s.open) else { return };
-        (s.open, s.wants_write) = (true, true);
+        s.open = true;
+        s.wants_write = true;
         s.extend_deadline(now.mono);
         if let Some(diagnostics) = &mut self.effects.diagnostics {
             diagnostics.blocked_tcp = BlockedTcp::default();

@@ -139,7 +139,8 @@ impl Stream {
 
     /// Buffers a message if it fits or the buffer is empty. Returns whether it did.
     pub(crate) fn write<M: Wire>(&mut self, message: &M) -> bool {
-        let (start, room) = (self.body.len(), self.room());
+        let start = self.body.len();
+        let room = self.room();
         put_message(&mut self.body, message);
         let size = self.body.len() - start;
         assert!(size <= MAX_FRAME, "a message of {size} bytes exceeds the maximum frame size");
@@ -198,7 +199,8 @@ impl Stream {
 
     /// Rejects the stream: sends only the local hello, so that the peer can identify the mismatch, and then closes.
     pub(crate) fn reject(&mut self) {
-        (self.rejected, self.close_state.closing) = (true, true);
+        self.rejected = true;
+        self.close_state.closing = true;
     }
 
     /// Returns whether input on the stream is still processed.

@@ -287,7 +287,8 @@ impl<P: Protocol> Harness<P> {
 
     /// Advances virtual time until `done` returns `true`, for at most `span`. Returns the elapsed time, or `None` on timeout.
     pub fn run_until(&mut self, span: Duration, done: impl Fn(&Self) -> bool) -> Option<Duration> {
-        let (start, end) = (self.now, self.now + span);
+        let start = self.now;
+        let end = self.now + span;
         self.run_while(end, |h| !done(h));
         done(self).then(|| self.now.since(start))
     }
@@ -330,7 +331,8 @@ impl<P: Protocol> Harness<P> {
         let known = self.index(to).is_some();
         let to = self.index(to).map_or(to, |i| self.id(i));
         let lost = self.link_rng.chance(self.links.loss_ppm) || self.cuts.contains(&(from, to)) || !known;
-        let (a, b) = (self.index(from).unwrap_or(0), self.index(to).unwrap_or(0));
+        let a = self.index(from).unwrap_or(0);
+        let b = self.index(to).unwrap_or(0);
         self.trace_event(a, &Line::Packet(if lost { "-x" } else { "->" }, b, &messages));
         if !lost {
             let delay = self.link_rng.between(self.links.delay.0, self.links.delay.1);

@@ -140,7 +140,8 @@ impl<P: Protocol> ConformanceTest<'_, P> {
     }
 
     fn assert_bounded(&self, cluster: &Harness<P>, site: u32) {
-        let (timers, held) = (cluster.timers(site), (self.holds)(cluster.site(site)));
+        let timers = cluster.timers(site);
+        let held = (self.holds)(cluster.site(site));
         assert!(timers <= self.timers, "site {site} has {timers} timers; the limit is {}", self.timers);
         assert!(held <= self.most, "site {site} has state of size {held}; the limit is {}", self.most);
     }

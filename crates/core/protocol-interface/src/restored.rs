@@ -27,7 +27,8 @@ impl Restored {
 
     /// Copies the rows that part `X` of a composition persisted, without the part's key prefix.
     pub fn part<X: Part>(&self) -> Restored {
-        let (prefix, mut subset) = (self.key(&[X::LANE]), SortedRows::default());
+        let prefix = self.key(&[X::LANE]);
+        let mut subset = SortedRows::default();
         let rows = self.0.rows.iter_from(prefix.clone()).map_while(|(key, value)| Some((key.strip_prefix(&*prefix)?, value)));
         rows.for_each(|(key, value)| subset.push(key, value));
         Restored::from(subset)

@@ -72,7 +72,9 @@ impl SortedRows {
                 continue;
             }
             // The unchanged rows from `copied` to `at` are copied in one piece.
-            let (mut copied, mut at, mut end) = (0, 0, 0);
+            let mut copied = 0;
+            let mut at = 0;
+            let mut end = 0;
             while let Some((key, _)) = next_row(&block, &mut end) {
                 while let Some(change) = changes.next_if(|change| change.0 <= key) {
                     self.push_encoded(&block[copied..at]);
@@ -117,7 +119,9 @@ impl SortedRows {
 
     /// Passes each row to `convert`, in key order, and frees each block after its last row.
     pub fn into_map<T>(self, mut convert: impl FnMut(&[u8], &[u8]) -> T) -> impl Iterator<Item = T> {
-        let (mut blocks, mut block, mut at) = (self.blocks.into_iter(), Vec::new(), 0);
+        let mut blocks = self.blocks.into_iter();
+        let mut block = Vec::new();
+        let mut at = 0;
         std::iter::from_fn(move || {
             if at == block.len() {
                 (block, at) = (blocks.next()?, 0);

@@ -272,7 +272,8 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
     /// Installs endpoint state and the hooks that access it. Call this before the node starts.
     #[cfg(feature = "state")]
     pub(crate) fn install_state(&mut self, also: R, state_hooks: StateHooks<R>) {
-        (self.also.protocol, self.state_hooks) = (Some(also), Some(state_hooks));
+        self.also.protocol = Some(also);
+        self.state_hooks = Some(state_hooks);
     }
 
     /// Returns the membership and event protocols.

@@ -173,7 +173,8 @@ impl Carrier {
     /// # Panics
     /// Panics if the settings fail [`Spread::check`].
     pub fn new(me: PeerId, spread: Spread, events: &events::Config) -> Option<Carrier> {
-        let (event_set, checked) = (EventSet::new(events), "the settings are valid");
+        let event_set = EventSet::new(events);
+        let checked = "the settings are valid";
         let disseminator = match spread {
             Spread::Backlog => return None,
             Spread::Rumor(config) => Disseminator::Rumor(Rumor::new(config, event_set).expect(checked)),

@@ -43,7 +43,8 @@ impl Set for EventSet {
     }
 
     fn insert(&mut self, item: CarriedEvent) -> bool {
-        let (stamp, cost) = (item.event.stamp, UserEvent::size(&item.event));
+        let stamp = item.event.stamp;
+        let cost = UserEvent::size(&item.event);
         let seen = self.window.insert(stamp, StoredEvent { parcel: item, received_at: self.now }, cost);
         while self.window.shrink().is_some() {}
         seen == Seen::New

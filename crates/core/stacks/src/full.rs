@@ -44,7 +44,8 @@ impl Full {
     /// # Panics
     /// Panics if the settings are invalid. Check them first.
     pub fn full(seed: u64, core: CoreConfig, history: history::Config, record: Arc<Record>, restored: &Restored) -> Full {
-        let (me, session) = (record.id(), record.session());
+        let me = record.id();
+        let session = record.session();
         let core = Core::new(seed, core, record).with_persistence(&restored.part::<InCore<History, OptionalState>>());
         let history = History::new(me, session, history, &restored.part::<at::Own<Full>>());
         let mut full = Beside::with(seed, core, history, None).with_default_lifecycle(restored);

@@ -24,7 +24,8 @@ impl<P: Protocol, E, Reply> Slot<P, E, Reply> {
 
     /// Installs the protocol and the receiver of its events.
     pub(crate) fn install(&mut self, protocol: P, sink: Box<dyn FnMut(E) -> Reply + Send>) {
-        (self.protocol, self.sink) = (Some(protocol), Some(sink));
+        self.protocol = Some(protocol);
+        self.sink = Some(sink);
     }
 
     pub(crate) fn get(&self) -> Option<&P> {

@@ -17,7 +17,8 @@ fn encrypted(me: PeerId, session: u64) -> Envelope {
 
 /// Returns an encrypted packet of `size` bytes from Alice to Bob, with its last byte corrupted.
 fn damaged(size: usize) -> Vec<u8> {
-    let (mut alice, at) = (encrypted(ALICE, 10), SocketAddr::from(([10, 0, 0, 2], 1)));
+    let mut alice = encrypted(ALICE, 10);
+    let at = SocketAddr::from(([10, 0, 0, 2], 1));
     alice.set_peer_session(BOB, Some(20), None);
     let mut draft = Vec::new();
     alice.begin(&mut draft);

@@ -42,7 +42,9 @@ impl<'a> Captured<'a> {
     pub fn read(packet: &'a [u8]) -> Result<Captured<'a>, Malformed> {
         if is_encrypted(packet) {
             let header = Header::read(packet)?;
-            let (hello, group, Header { flags, session, counter }) = (header.is_hello(), header.is_group(), header);
+            let hello = header.is_hello();
+            let group = header.is_group();
+            let Header { flags, session, counter } = header;
             return Ok(Captured::Sealed { hello, group, named: flags & HAS_SENDER != 0, key: flags & KEY, session, counter });
         }
         let (group, sender, body) = parts(packet)?;

@@ -85,7 +85,8 @@ impl Encryption {
     /// Starts a new session if the monotonic and wall clocks have diverged, and returns whether it did.
     pub(crate) fn check_clocks(&mut self, now: Time, wall: Wall) -> bool {
         let (mono0, wall0) = *self.clocks.get_or_insert((now, wall));
-        let (mono, wall_elapsed) = (now.0.abs_diff(mono0.0) / 1_000, wall.0.abs_diff(wall0.0));
+        let mono = now.0.abs_diff(mono0.0) / 1_000;
+        let wall_elapsed = wall.0.abs_diff(wall0.0);
         let backwards = wall < wall0;
         let divergence = if backwards { mono + wall_elapsed } else { mono.abs_diff(wall_elapsed) };
         let renews = u128::from(divergence) >= MAX_CLOCK_DIVERGENCE.as_millis();
@@ -229,7 +230,8 @@ impl Encryption {
 
     /// Handles a packet that failed authentication: it is corrupt, or its sender does not have the current local session.
     fn on_unverified<'a>(&mut self, now: Time, header: Header, packet: &[u8]) -> Result<Arrival<'a>, Malformed> {
-        let (session, known) = (header.session, self.sessions.owner(header.session).is_some());
+        let session = header.session;
+        let known = self.sessions.owner(header.session).is_some();
         if known && !self.local.earlier.is_empty() && self.earlier_session_limit.try_take(now) {
             for earlier in &self.local.earlier {
                 if self.local.read(header, *earlier, packet)?.is_some() {

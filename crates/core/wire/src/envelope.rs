@@ -261,7 +261,8 @@ impl Envelope {
         if input.array()? != MAGIC {
             return Err(Malformed("stream of an unknown kind or version"));
         }
-        let (sender, to) = (PeerId(input.u64()?), PeerId(input.u64()?));
+        let sender = PeerId(input.u64()?);
+        let to = PeerId(input.u64()?);
         if input.u32()? != crc32c_append(self.label, &bytes[..Hello::SIZE - 4]) {
             return Err(WRONG_LABEL);
         }

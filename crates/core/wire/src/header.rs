@@ -35,7 +35,8 @@ impl Header {
             return Err(Malformed("sealed packet too short"));
         }
         let mut input = Reader::new(packet);
-        let (flags, session) = (input.u8()?, input.u64()?);
+        let flags = input.u8()?;
+        let session = input.u64()?;
         let counter = input.array::<6>()?.iter().fold(0, |n, b| n << 8 | u64::from(*b));
         Ok(Header { flags, session, counter })
     }

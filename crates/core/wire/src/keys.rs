@@ -165,7 +165,8 @@ impl KeyRing {
 
     /// Encrypts the primary key of `key` with this ring's, for buffers that are not zeroed. `nonce` must be random.
     pub fn wrap_key(&self, key: &KeyRing, nonce: [u8; aead::NONCE_LEN]) -> Vec<u8> {
-        let (mut text, unique) = (key.0[0].bytes.clone(), aead::Nonce::assume_unique_for_key(nonce));
+        let mut text = key.0[0].bytes.clone();
+        let unique = aead::Nonce::assume_unique_for_key(nonce);
         let tag = self.0[0].wrapping().seal_in_place_separate_tag(unique, aead::Aad::empty(), &mut *text);
         [&nonce[..], &text[..], tag.expect("32 bytes are within the limit of AES-GCM").as_ref()].concat()
     }
@@ -174,7 +175,8 @@ impl KeyRing {
     pub fn unwrap_key(&self, wrapped: &[u8]) -> Option<KeyRing> {
         let (nonce, ciphertext) = wrapped.split_first_chunk::<{ aead::NONCE_LEN }>()?;
         self.0.iter().find_map(|key| {
-            let (mut text, nonce) = (Zeroizing::new(ciphertext.to_vec()), aead::Nonce::assume_unique_for_key(*nonce));
+            let mut text = Zeroizing::new(ciphertext.to_vec());
+            let nonce = aead::Nonce::assume_unique_for_key(*nonce);
             let bytes = key.wrapping().open_in_place(nonce, aead::Aad::empty(), &mut text).ok()?;
             Some(KeyRing::generate(<[u8; SIZE]>::try_from(&*bytes).ok()?))
         })
@@ -249,7 +251,9 @@ fn decode(encoded: &str) -> Option<Zeroizing<[u8; SIZE]>> {
     // The last base64 character is padding, which some programs omit.
     let digits =
         if bits == 4 { encoded } else { Some(encoded.strip_suffix('=').unwrap_or(encoded)).filter(|w| w.len() == 43)? };
-    let (mut accumulator, mut pending_bits, mut at) = (0u32, 0, 0);
+    let mut accumulator = 0u32;
+    let mut pending_bits = 0;
+    let mut at = 0;
     for digit in digits.bytes() {
         accumulator = accumulator << bits | if bits == 4 { char::from(digit).to_digit(16)? } else { base64(digit)? };
         pending_bits += bits;

@@ -24,7 +24,8 @@ pub fn put_message<M: Wire>(out: &mut Vec<u8>, message: &M) {
     if out.get(start).is_none_or(|tag| *tag < FIRST_LENGTH_PREFIXED_TAG) {
         return;
     }
-    let (size, end) = ((out.len() - start) as u64, out.len());
+    let size = (out.len() - start) as u64;
+    let end = out.len();
     let high = size >> 6;
     out.push(LENGTH | if high > 0 { LONG } else { 0 } | (size & LOW) as u8);
     if high > 0 {

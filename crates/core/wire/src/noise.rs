@@ -209,7 +209,8 @@ fn read(handshake: &mut HandshakeState, me: PeerId, message: &[u8]) -> Result<Op
         return Ok(None);
     }
     let mut input = Reader::new(&ids);
-    let (sender, to) = (validate_sender(PeerId(input.u64()?))?, PeerId(input.u64()?));
+    let sender = validate_sender(PeerId(input.u64()?))?;
+    let to = PeerId(input.u64()?);
     if to != PeerId::NONE && to != me {
         return Err(Malformed("hello for another node"));
     }

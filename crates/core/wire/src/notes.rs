@@ -12,7 +12,8 @@ pub struct Note {
 
 /// Decodes the concatenated messages of a packet or frame. Skips unknown messages, and stops at the first invalid one.
 pub fn messages<M: Wire>(body: &[u8]) -> Vec<M> {
-    let (mut input, mut messages) = (Reader::new(body), Vec::new());
+    let mut input = Reader::new(body);
+    let mut messages = Vec::new();
     while !input.is_empty() {
         let Ok(message) = take_message(&mut input) else { break };
         messages.extend(message);
@@ -23,7 +24,8 @@ pub fn messages<M: Wire>(body: &[u8]) -> Vec<M> {
 /// Formats the concatenated messages of a packet or frame. If a message is invalid, also returns its offset and the error; the
 /// messages after it cannot be read.
 pub fn notes<M: Wire + Notation>(body: &[u8], name: &dyn Fn(PeerId) -> String) -> (Vec<Note>, Option<(usize, Malformed)>) {
-    let (mut input, mut notes) = (Reader::new(body), Vec::new());
+    let mut input = Reader::new(body);
+    let mut notes = Vec::new();
     while !input.is_empty() {
         let at = body.len() - input.rest().len();
         match take_message::<M>(&mut input) {

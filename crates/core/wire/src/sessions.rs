@@ -229,7 +229,8 @@ impl Sessions {
         let mut was_confirmed = false;
         if let Some(known) = p.all_mut().find(|k| k.session == session) {
             known.windows.unicast.mark(counter);
-            (known.at, known.last_active) = (Some(from), self.clock);
+            known.at = Some(from);
+            known.last_active = self.clock;
             was_confirmed = std::mem::replace(&mut known.is_confirmed, true);
             known.knows_local_id |= has_messages;
             known.unanswered = 0;
@@ -297,7 +298,8 @@ impl Sessions {
         self.non_members = 0;
         self.retired.clear();
         for known in self.peers.values_mut().flat_map(Peer::all_mut) {
-            (known.is_confirmed, known.knows_local_id) = (false, false);
+            known.is_confirmed = false;
+            known.knows_local_id = false;
         }
     }
 

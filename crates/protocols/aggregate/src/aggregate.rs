@@ -90,7 +90,9 @@ impl Aggregate {
         config.check()?;
         let gauges = Gauges::new(config.schemas.clone());
         let task_cx = TaskContext::new(me, record.session(), config);
-        let (tasks, standing, counters) = (Vec::new(), Vec::new(), Counters::default());
+        let tasks = Vec::new();
+        let standing = Vec::new();
+        let counters = Counters::default();
         Ok(Aggregate { task_cx, record, gauges, tasks, replies: VecDeque::new(), standing, waves: None, counters, armed: None })
     }
 
@@ -238,7 +240,8 @@ impl Aggregate {
 
     /// Adds the local gauge value to a task that is due.
     fn sample(&mut self, now: Time, i: usize) {
-        let (task, me) = (&mut self.tasks[i], self.task_cx.me);
+        let task = &mut self.tasks[i];
+        let me = self.task_cx.me;
         let matches_filter = task.query.group().matches(self.record.name(), self.record.tags());
         let value = task.query.gauge().filter(|_| matches_filter).and_then(|name| self.gauges.read(now, name));
         let mut own = Totals::of(me, matches_filter, value, &task.query);

@@ -152,7 +152,8 @@ fn check(schema: Option<&Schema>, value: f64, last: Option<(f64, Time)>, now: Ti
     schema.check(&value.to_string()).map_err(Refused::Breach)?;
     if let (Some(rate), Some((last, at))) = (schema.rate(), last) {
         let seconds = now.since(at).as_micros() as f64 / Duration::from_secs(1).as_micros() as f64;
-        let (by, most) = ((value - last).abs(), rate * seconds);
+        let by = (value - last).abs();
+        let most = rate * seconds;
         if by > most {
             return Err(Refused::Breach(Breach::Change { by, most }));
         }

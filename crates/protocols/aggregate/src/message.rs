@@ -168,11 +168,14 @@ impl Ask {
         if flags & !(BELOW | KEPT | FOUND) != 0 || flags & (KEPT | FOUND) == FOUND {
             return Err(Malformed("a question of unknown form"));
         }
-        let (id, within, query) = (number(input)?, number(input)?, Arc::new(Query::decode(input)?));
+        let id = number(input)?;
+        let within = number(input)?;
+        let query = Arc::new(Query::decode(input)?);
         let below = if flags & BELOW == 0 {
             None
         } else {
-            let (root, last) = (PeerId(input.u64()?), PeerId(input.u64()?));
+            let root = PeerId(input.u64()?);
+            let last = PeerId(input.u64()?);
             Some(Subtree { root, last, count: take_node_count(input)?, digest: input.u32()? })
         };
         let kept = if flags & KEPT == 0 {

@@ -32,7 +32,8 @@ pub(crate) struct Reply {
 
 impl Reply {
     pub(crate) fn new(peer: PeerId, id: u32, task: &Task, totals: Totals) -> Reply {
-        let (query, wave) = (task.query.clone(), task.wave.map(|(wave, _)| wave));
+        let query = task.query.clone();
+        let wave = task.wave.map(|(wave, _)| wave);
         Reply { peer, id, query, wave, totals: Arc::new(totals), deadline: task.deadline, stream: None }
     }
 

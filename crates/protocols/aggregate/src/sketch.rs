@@ -98,9 +98,11 @@ impl QuantileSketch {
 
     pub(crate) fn decode(input: &mut Reader<'_>) -> Result<QuantileSketch, Malformed> {
         let mut bytes = Reader::new(input.bytes(MAX_SKETCH)?);
-        let (mut buckets, mut key) = (BTreeMap::new(), i64::from(MIN_KEY));
+        let mut buckets = BTreeMap::new();
+        let mut key = i64::from(MIN_KEY);
         while !bytes.is_empty() {
-            let (step, count) = (bytes.varint()?, bytes.varint()?);
+            let step = bytes.varint()?;
+            let count = bytes.varint()?;
             key = i64::try_from(step).ok().and_then(|step| key.checked_add(step)).ok_or(Malformed("a bucket of no size"))?;
             let bucket =
                 i32::try_from(key).ok().filter(|key| key.abs() < 2 * KEY_OFFSET).ok_or(Malformed("a bucket of no size"))?;

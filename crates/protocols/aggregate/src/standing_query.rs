@@ -123,7 +123,8 @@ impl Aggregate {
             return;
         }
         let Some(i) = self.find_or_insert(cx.now, query) else { return };
-        let (hash, is_subscribed) = (self.standing[i].hash, self.standing[i].subscribers > 0);
+        let hash = self.standing[i].hash;
+        let is_subscribed = self.standing[i].subscribers > 0;
         let coordinator = self.coordinator(cx, hash);
         if coordinator != self.task_cx.me {
             // If this node was also acting as coordinator, it stops.
@@ -212,7 +213,8 @@ impl Aggregate {
     /// Completes a round that this node coordinated. The result is distributed with the next round.
     pub(crate) fn end_round(&mut self, cx: Cx<'_, '_>, hash: PeerId, due: Time, totals: Totals) {
         let Some(i) = self.standing.iter().position(|standing| standing.hash == hash) else { return };
-        let (standing, totals) = (&mut self.standing[i], Arc::new(totals));
+        let standing = &mut self.standing[i];
+        let totals = Arc::new(totals);
         standing.result = Some((totals.clone(), cx.now));
         cx.notify(Event::Found { question: standing.query.clone(), totals });
         if standing.subscribers > 0 || standing.lease > cx.now {

@@ -386,7 +386,9 @@ impl Task {
             if let Some(retried_at) = request.retried_at.take() {
                 task_cx.sample_round_trip(now.since(retried_at));
             }
-            (request.acked, request.attempts, request.next) = (true, 0, now + interval * 3);
+            request.acked = true;
+            request.attempts = 0;
+            request.next = now + interval * 3;
         }
     }
 
@@ -449,7 +451,8 @@ impl Task {
         }
         let late = |request: &Outstanding| request.next <= cx.now;
         let overdue: Vec<u32> = self.outstanding.iter().filter(|request| late(request)).map(|request| request.id).collect();
-        let (interval, is_one_off_wave) = (self.retry_interval(task_cx), self.is_one_off_wave());
+        let interval = self.retry_interval(task_cx);
+        let is_one_off_wave = self.is_one_off_wave();
         for id in overdue {
             let Some(i) = self.outstanding.iter().position(|request| request.id == id) else { continue };
             let request = &mut self.outstanding[i];

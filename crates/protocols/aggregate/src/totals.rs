@@ -55,7 +55,10 @@ impl Totals {
         let mut totals = Totals { answered: matches_filter.into(), outside: (!matches_filter).into(), ..Totals::default() };
         if let Some(value) = value {
             let sample = Sample { value, peer };
-            (totals.count, totals.sum, totals.min, totals.max) = (1, value, Some(sample), Some(sample));
+            totals.count = 1;
+            totals.sum = value;
+            totals.min = Some(sample);
+            totals.max = Some(sample);
             if query.quantiles {
                 totals.sketch = QuantileSketch::of(value);
             }
@@ -131,7 +134,8 @@ impl Totals {
         if let (Some(min), Some(max)) = (self.min, self.max) {
             require(min.value <= max.value, "a least number above the greatest")?;
             // Allow for rounding errors, which depend on the order of summation.
-            let (count, slack) = (f64::from(self.count), 1e-9 * f64::from(self.count) * min.value.abs().max(max.value.abs()));
+            let count = f64::from(self.count);
+            let slack = 1e-9 * f64::from(self.count) * min.value.abs().max(max.value.abs());
             let sums = min.value * count - slack..=max.value * count + slack;
             require(sums.contains(&self.sum), "a sum that such numbers do not have")?;
         }

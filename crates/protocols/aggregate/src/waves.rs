@@ -92,7 +92,8 @@ impl Aggregate {
             Seen::No => {}
         }
         let after = |millis: u32| cx.now + Duration::from_millis(millis.into()).min(MAX_WAIT);
-        let (deadline, end) = (after(ask.within), after(wave.left));
+        let deadline = after(ask.within);
+        let end = after(wave.left);
         // Each hop shortens the time for the report, so a wave that stops at zero cannot circulate.
         let is_barred = seen.is_full() || ask.within == 0 || refusals.is_too_late(cx.now, &wave);
         self.counters.refused += u64::from(is_barred);
@@ -106,7 +107,8 @@ impl Aggregate {
             return self.task_cx.send(cx, peer, empty);
         }
         let mut task = Task::new(Requester::Peer(peer, ask.id), ask.question, self.task_cx.me, cx.now, (cx.now, deadline));
-        (task.wave, task.round) = (Some((wave, end)), ask.kept);
+        task.wave = Some((wave, end));
+        task.round = ask.kept;
         if let Some(waves) = &mut self.waves {
             waves.seen.insert(&wave, end);
             task.earlier_senders = waves.refusals.take(&wave);

@@ -114,7 +114,10 @@ where
     /// Returns [`Invalid`] if a setting in `config` is out of range.
     pub fn new(config: Arc<Config>, ledger: L) -> Result<Self, Invalid> {
         config.check()?;
-        let (partial_sketches, sessions, fetching, counters) = (Vec::new(), Vec::new(), None, Counters::default());
+        let partial_sketches = Vec::new();
+        let sessions = Vec::new();
+        let fetching = None;
+        let counters = Counters::default();
         Ok(AntiEntropy { config, ledger, cycle_bytes: 0, pace: Pace::default(), partial_sketches, sessions, fetching, counters })
     }
 
@@ -176,7 +179,8 @@ where
         self.counters.bytes += turn.bytes;
         self.counters.longest = self.counters.longest.max(turn.longest as u64);
         self.cycle_bytes += turn.bytes;
-        let (output, lacks_most) = (turn.output, turn.lacks_most);
+        let output = turn.output;
+        let lacks_most = turn.lacks_most;
         self.queue_on_stream(cx, to, output);
         if let (true, None, Destination::Peer(peer) | Destination::Path(_, Some(peer))) = (lacks_most, self.fetching, to) {
             self.fetch(cx, peer);

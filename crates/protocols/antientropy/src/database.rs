@@ -53,7 +53,10 @@ pub struct Database<K: Ord, V> {
 impl<K: Key, V: Clone + Debug + Wire> Database<K, V> {
     /// Creates an empty database for the node `me`.
     pub fn new(me: PeerId, retention: Retention) -> Self {
-        let (items, times, dormant, due) = (ChecksumIndex::default(), ChecksumIndex::default(), BTreeMap::new(), BTreeSet::new());
+        let items = ChecksumIndex::default();
+        let times = ChecksumIndex::default();
+        let dormant = BTreeMap::new();
+        let due = BTreeSet::new();
         let sketch = retention.sketch.then(RatelessIblt::default);
         Database { me, retention, items, times, sketch, dormant, due, now: Wall(0), refused: 0 }
     }

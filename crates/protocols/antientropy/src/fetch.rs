@@ -53,7 +53,8 @@ where
         if fetching.donor != donor {
             fetching = FetchState { donor, since: fetching.at, wrapped: false, ..fetching };
         }
-        (fetching.made_progress, fetching.stream) = (false, None);
+        fetching.made_progress = false;
+        fetching.stream = None;
         if let Some(at) = self.open(cx, donor) {
             cx.label(self.sessions[at].stream, "bootstrap");
             let session = &mut self.sessions[at];
@@ -88,7 +89,8 @@ where
             fetching.made_progress = false;
             return self.on_transfer_interrupted(cx, stream);
         }
-        (fetching.at, fetching.made_progress) = (upto, true);
+        fetching.at = upto;
+        fetching.made_progress = true;
         let is_complete =
             ends && (fetching.wrapped || fetching.since == Position::EDGE || sum == total_checksum(&self.ledger).prints);
         fetching.wrapped |= ends;

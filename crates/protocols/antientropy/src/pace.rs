@@ -23,7 +23,8 @@ impl Pace {
 
     /// Returns to the full rate, because a peer with different data may have appeared.
     pub(crate) fn wake(&mut self) {
-        (self.steady, self.agreed) = (0, None);
+        self.steady = 0;
+        self.agreed = None;
     }
 
     /// Returns to the full rate for [`ACTIVE_CYCLES`], without waiting for another match afterwards.

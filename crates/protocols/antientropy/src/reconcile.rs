@@ -137,13 +137,17 @@ where
 
     /// Returns the first versions of a span that fit in one message, and their end. Versions at one position are never split.
     fn first_batch(&self, order: Order, span: Span) -> (Vec<Version<L::Key>>, Position) {
-        let (mut versions, mut room, mut last) = (Vec::new(), self.config.packet - LIST_OVERHEAD, span.from);
+        let mut versions = Vec::new();
+        let mut room = self.config.packet - LIST_OVERHEAD;
+        let mut last = span.from;
         for version in self.ledger.versions(order, span) {
-            let (size, position) = (version.size(), L::position(order, &version));
+            let size = version.size();
+            let position = L::position(order, &version);
             if size > room && position != last && !versions.is_empty() {
                 return (versions, position);
             }
-            (room, last) = (room.saturating_sub(size), position);
+            room = room.saturating_sub(size);
+            last = position;
             versions.push(version);
         }
         (versions, span.upto)
@@ -185,7 +189,9 @@ where
         bytes: usize,
         then: impl Fn(&L, Position) -> NextStep,
     ) {
-        let (order, mut upto, mut left) = (Order::Time, range.upto, bytes);
+        let order = Order::Time;
+        let mut upto = range.upto;
+        let mut left = bytes;
         loop {
             let (versions, from) = self.last_batch(Span { upto, ..range });
             left = left.saturating_sub(self.config.packet);
@@ -201,13 +207,17 @@ where
 
     /// Returns the last versions of a time span that fit in one message, and the position at which they start.
     fn last_batch(&self, span: Span) -> (Vec<Version<L::Key>>, Position) {
-        let (mut versions, mut room, mut last) = (Vec::new(), self.config.packet - LIST_OVERHEAD, span.upto);
+        let mut versions = Vec::new();
+        let mut room = self.config.packet - LIST_OVERHEAD;
+        let mut last = span.upto;
         for version in self.ledger.versions(Order::Time, span).rev() {
-            let (size, position) = (version.size(), L::position(Order::Time, &version));
+            let size = version.size();
+            let position = L::position(Order::Time, &version);
             if size > room && position != last && !versions.is_empty() {
                 return (versions, last);
             }
-            (room, last) = (room.saturating_sub(size), position);
+            room = room.saturating_sub(size);
+            last = position;
             versions.push(version);
         }
         (versions, span.from)
@@ -222,7 +232,8 @@ where
     /// Handles a peer's Merkle checksums. Matching ranges are skipped, and the others are subdivided until small enough to list.
     pub(crate) fn on_checksums(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow, part: Part, theirs: &[u64; FANOUT]) {
         for (part, theirs) in part.parts().zip(theirs) {
-            let (span, order) = (part.span(), Order::Place);
+            let span = part.span();
+            let order = Order::Place;
             let mine = self.ledger.checksum(order, span);
             if mine.prints == *theirs {
             } else if *theirs == 0 {

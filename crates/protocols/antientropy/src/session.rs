@@ -226,7 +226,8 @@ where
     pub(crate) fn fill(&mut self, ledger: &L, config: &Config, room: &mut Room<'_, Message<L::Key, L::Item>>) -> FillStats {
         let mut stats = FillStats::default();
         while let Some(message) = self.pending.take().or_else(|| self.next(ledger, config, &mut stats)) {
-            let (size, items) = (message.size() as u64, item_count(&message));
+            let size = message.size() as u64;
+            let items = item_count(&message);
             if let Err(message) = room.offer(message) {
                 self.pending = Some(message);
                 break;
@@ -320,7 +321,8 @@ where
                 break;
             }
         }
-        let (is_finished, end) = (reached.is_none(), *upto);
+        let is_finished = reached.is_none();
+        let end = *upto;
         *rest = rest.zip(*reached).map(|(span, from)| Span { from, ..span }).filter(|span| span.from != Position::EDGE);
         if is_finished {
             self.donation = None;

@@ -48,7 +48,8 @@ where
     pub(crate) fn send_sketch(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow) {
         let Some(sketch) = self.ledger.iblt() else { return self.check(turn, flow, NextMethod::Merkle, Position::EDGE) };
         let cells = INITIAL_CELLS.min((self.config.packet - SKETCH_OVERHEAD) / 16);
-        let (counts, cells) = (Box::new(*sketch.counts()), sketch.cells()[..cells].to_vec());
+        let counts = Box::new(*sketch.counts());
+        let cells = sketch.cells()[..cells].to_vec();
         turn.send(Message::Sketch { flow, sum: total_checksum(&self.ledger), counts, cells });
     }
 
@@ -90,10 +91,12 @@ where
     /// stream with 25% extra cells, because another round trip costs more there than the extra bytes.
     fn send_cells(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow, first: usize, upto: usize) {
         let Some(sketch) = self.ledger.iblt() else { return };
-        let (mut upto, mut per_message) = (upto.min(RatelessIblt::CELLS), (self.config.packet - CELLS_OVERHEAD) / 16);
+        let mut upto = upto.min(RatelessIblt::CELLS);
+        let mut per_message = (self.config.packet - CELLS_OVERHEAD) / 16;
         if turn.is_by_stream() || 16 * (upto - first) > self.config.burst / 4 {
             turn.by_stream();
-            (upto, per_message) = ((upto + upto / 4).min(RatelessIblt::CELLS), PIECE_SIZE / 16);
+            upto = (upto + upto / 4).min(RatelessIblt::CELLS);
+            per_message = PIECE_SIZE / 16;
         }
         let sum = total_checksum(&self.ledger);
         for (cells, at) in sketch.cells()[first..upto].chunks(per_message).zip((first..).step_by(per_message)) {
@@ -118,7 +121,8 @@ where
         (first, upto): (u16, u16),
         cells: &[u128],
     ) {
-        let (first, upto) = (usize::from(first), usize::from(upto));
+        let first = usize::from(first);
+        let upto = usize::from(upto);
         let end = first + cells.len();
         let Some(peer) = from.filter(|_| !cells.is_empty() && end <= upto && upto <= RatelessIblt::CELLS) else { return };
         if total_checksum(&self.ledger) == sum {
@@ -180,7 +184,8 @@ where
     /// Requests the items that are missing locally and sends those that the peer lacks. For keys on both sides it sends the
     /// version first, so that only the newer item is transferred.
     fn reconcile_difference(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow, difference: Difference<L::Key>) {
-        let (order, per_message) = (Order::Place, (self.config.packet - 4) / 8);
+        let order = Order::Place;
+        let per_message = (self.config.packet - 4) / 8;
         if difference.missing_here.len() > per_message {
             // The requests need more than one packet, so the replies would be too many for datagrams.
             turn.by_stream();

@@ -62,7 +62,8 @@ where
             self.counters.crowded += 1;
             return;
         };
-        let (stream, lost) = (session.stream, session.add(output));
+        let stream = session.stream;
+        let lost = session.add(output);
         self.counters.crowded += lost;
         cx.wake(stream);
     }

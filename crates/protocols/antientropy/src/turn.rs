@@ -75,7 +75,8 @@ where
     /// Sends all further messages on a stream, because they would exceed a burst of packets.
     pub(crate) fn by_stream(&mut self) {
         if !self.streams {
-            (self.streams, self.left) = (true, MAX_STREAM_BYTES);
+            self.streams = true;
+            self.left = MAX_STREAM_BYTES;
         }
     }
 

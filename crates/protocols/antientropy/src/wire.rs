@@ -265,7 +265,8 @@ impl<K: Wire, Item: Wire> Wire for Message<K, Item> {
             }
             HEARD => Message::Heard { flow, since: position(input)? },
             SUMS => {
-                let (part, mut sums) = (Part::decode(input)?, [0; FANOUT]);
+                let part = Part::decode(input)?;
+                let mut sums = [0; FANOUT];
                 for sum in &mut sums {
                     *sum = input.u64()?;
                 }
@@ -308,11 +309,14 @@ fn extended_head(flow: Flow) -> u8 {
 fn decode_extended<K: Wire, Item: Wire>(flow: Flow, input: &mut Reader<'_>) -> Result<Message<K, Item>, Malformed> {
     Ok(match input.u8()? {
         SKETCH => {
-            let (sum, counts) = (sum(input)?, Box::new(input.array()?));
+            let sum = sum(input)?;
+            let counts = Box::new(input.array()?);
             Message::Sketch { flow, sum, counts, cells: cells(input)? }
         }
         CELLS => {
-            let (sum, first, upto) = (sum(input)?, input.u16()?, input.u16()?);
+            let sum = sum(input)?;
+            let first = input.u16()?;
+            let upto = input.u16()?;
             Message::Cells { flow, sum, first, upto, cells: cells(input)? }
         }
         FURTHER => Message::Further { flow, sum: sum(input)?, first: input.u16()?, upto: input.u16()? },

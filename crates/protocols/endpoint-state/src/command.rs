@@ -106,7 +106,9 @@ impl<S: Spread> State<S> {
         if matches!(self.phase, Phase::Stopped) {
             return Err(Refused::Stopped);
         }
-        let (me, above, version) = (self.me, self.own().max_version(), self.versions.peek());
+        let me = self.me;
+        let above = self.own().max_version();
+        let version = self.versions.peek();
         let stamp = key.is_shared().then(|| self.hlc.tick(cx.wall));
         let value = Value { value: text.into(), version, stamp };
         let limit = if route == Route::Internal { Value::MAX } else { self.config.value };
@@ -147,7 +149,8 @@ impl<S: Spread> State<S> {
         if !self.is_running() {
             return self.stop(cx);
         }
-        let (me, above) = (self.me, self.own().max_version());
+        let me = self.me;
+        let above = self.own().max_version();
         self.beat();
         self.table.change(me, |own| own.status = Status::Shutdown);
         if let Some(delta) = self.table.delta(me, above, cx.now) {

@@ -73,7 +73,8 @@ impl<S: Spread> State<S> {
             self.sweep(cx);
         }
         let mut out = Vec::new();
-        let (liveness, live) = (self.liveness(), Sorted(&self.detection.live));
+        let liveness = self.liveness();
+        let live = Sorted(&self.detection.live);
         let peers = liveness.peers(&live, cx.peers);
         let live: Vec<PeerId> = (0..peers.len()).map(|i| peers.get(i)).collect();
         let unreachable: Vec<PeerId> = self.dead_nodes().filter(|x| liveness.keeps_contacting(x.1)).map(|x| x.0).collect();
@@ -96,7 +97,9 @@ impl<S: Spread> State<S> {
         if now < self.detection.phi_suspended_until {
             return;
         }
-        let (me, form, threshold) = (self.me, self.config.form, self.config.threshold);
+        let me = self.me;
+        let form = self.config.form;
+        let threshold = self.config.threshold;
         let mut differing = Vec::new();
         for (node, entry) in self.table.iter_mut().filter(|(node, _)| *node != me) {
             let Some(arrivals) = &entry.arrivals else { continue };
@@ -122,7 +125,9 @@ impl<S: Spread> State<S> {
     }
 
     pub(crate) fn record_arrival(&mut self, cx: &Context<'_, Self>, node: PeerId) {
-        let (now, every, window) = (cx.now, self.config.every, self.config.window);
+        let now = cx.now;
+        let every = self.config.every;
+        let window = self.config.window;
         let liveness = self.liveness();
         let Some(entry) = self.table.get_mut(node).filter(|entry| liveness.tracks_heartbeats(entry)) else { return };
         let arrivals = entry.arrivals.get_or_insert_with(|| ArrivalWindow::new(window));

@@ -105,7 +105,8 @@ impl Endpoint {
     }
 
     pub(crate) fn put(&mut self, key: Key, value: Value) -> Result<(), EndpointFull> {
-        let (had, held) = (self.by_key().len(), self.values.as_ref().map_or(0, |values| values.bytes));
+        let had = self.by_key().len();
+        let held = self.values.as_ref().map_or(0, |values| values.bytes);
         let old = self.get(&key).map_or(0, |old| old.size(&key));
         let bytes = held - old + value.size(&key);
         let len = had + usize::from(old == 0);
@@ -139,7 +140,8 @@ impl Endpoint {
         let mut values = self.values.take().filter(|_| same_process);
         if let Some(values) = &mut values {
             values.by_key.iter_mut().for_each(|(_, value)| value.version = 0);
-            (values.latest, values.has_carried_over) = (0, true);
+            values.latest = 0;
+            values.has_carried_over = true;
             values.retain(|_, _| true);
         }
         *self = Endpoint { heart_beat: HeartBeat { generation, version: 0 }, status: Status::Running, values };

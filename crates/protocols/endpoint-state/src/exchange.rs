@@ -75,7 +75,8 @@ impl<S: Spread> State<S> {
         last: PeerId,
         omit: impl Fn(&Entry) -> bool,
     ) {
-        let (mut digests, mut dormant) = (Vec::new(), Vec::new());
+        let mut digests = Vec::new();
+        let mut dormant = Vec::new();
         for (node, entry) in self.table.known(from, last) {
             if omit(entry) { &mut dormant } else { &mut digests }.push(entry.endpoint.digest(node));
         }
@@ -89,7 +90,8 @@ impl<S: Spread> State<S> {
         {
             self.exchanges.pending_trace = Some(Exchange { with, syn: digests.clone(), ..Exchange::default() });
         }
-        let (base, mut rest) = (base(&digests, &[]), &digests[..]);
+        let base = base(&digests, &[]);
+        let mut rest = &digests[..];
         loop {
             let mut size = head;
             let fits = rest.iter().take_while(|digest| {
@@ -141,13 +143,15 @@ impl<S: Spread> State<S> {
     where
         S: 'a,
     {
-        let (liveness, quarantine): (&'a dyn Liveness<S>, _) = (self.liveness(), self.config.quarantine);
+        let liveness: &'a dyn Liveness<S> = self.liveness();
+        let quarantine = self.config.quarantine;
         move |entry| liveness.is_gone(entry, now, quarantine)
     }
 
     /// Returns the checksum of an id range. With heartbeats it covers only dormant nodes, because the others change constantly.
     fn range_checksum(&self, now: Time, from: PeerId, to: PeerId) -> u32 {
-        let (beats, is_dormant) = (self.config.beats(), self.dormant_filter(now));
+        let beats = self.config.beats();
+        let is_dormant = self.dormant_filter(now);
         if !beats && (from, to) == (MIN_ID, MAX_ID) {
             return (self.table.checksum() >> 32) as u32;
         }
@@ -208,9 +212,11 @@ impl<S: Spread> State<S> {
 
     /// Compares the digests of a SYN with the local ones. Its sender may have left out the dormant nodes.
     pub(crate) fn compare_digests(&mut self, cx: &mut Context<'_, Self>, syn: &Syn, omits_dormant: bool) -> Difference {
-        let (mut wants, mut to_send) = (Vec::new(), Vec::new());
+        let mut wants = Vec::new();
+        let mut to_send = Vec::new();
         let mut listed = syn.digests.iter().map(|digest| digest.node).peekable();
-        let (mut dormant, is_dormant) = (Vec::new(), self.dormant_filter(cx.now));
+        let mut dormant = Vec::new();
+        let is_dormant = self.dormant_filter(cx.now);
         for (node, entry) in self.table.known(syn.from, syn.to) {
             while listed.next_if(|listed| *listed < node).is_some() {}
             if listed.peek() == Some(&node) {
@@ -278,7 +284,8 @@ impl<S: Spread> State<S> {
         limit: usize,
     ) -> (Vec<Delta>, bool) {
         let all: Vec<Delta> = to_send.iter().filter_map(|(node, above)| self.table.delta(*node, *above, cx.now)).collect();
-        let (base, count) = (base(wants, &all), all.len());
+        let base = base(wants, &all);
+        let count = all.len();
         let size = SYN_HEADER_SIZE + wants.iter().map(|want| digest_size(want, base)).sum::<usize>();
         let (deltas, cut) = fit(all, base, limit.saturating_sub(size), &self.config, cx.rng);
         let more = cut || deltas.len() < count;

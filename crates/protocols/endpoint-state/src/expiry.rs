@@ -42,10 +42,12 @@ impl<S: Spread> State<S> {
     }
 
     pub(crate) fn sweep(&mut self, cx: &mut Context<'_, Self>) {
-        let (now, expire) = (cx.now, self.config.expire);
+        let now = cx.now;
+        let expire = self.config.expire;
         self.inherit(cx);
         self.expiry.quarantine.retain(|_, (_, until)| now < *until);
-        let (mut gone, mut has_dead) = (Vec::new(), false);
+        let mut gone = Vec::new();
+        let mut has_dead = false;
         for (node, entry) in self.dead_nodes() {
             has_dead = true;
             if entry.last_seen.age(now) >= expire && gone.len() < MAX_NODES_PER_ROUND {

@@ -97,7 +97,8 @@ impl<T> NodeMap<T> {
     fn insert(&mut self, (mut block, mut i): Position, entry: (PeerId, T)) -> Position {
         self.len += 1;
         if self.blocks.is_empty() || (self.blocks[block].len() == MAX_BLOCK_LEN && i == MAX_BLOCK_LEN) {
-            (block, i) = (if self.blocks.is_empty() { 0 } else { block + 1 }, 0);
+            block = if self.blocks.is_empty() { 0 } else { block + 1 };
+            i = 0;
             self.blocks.insert(block, Vec::new());
             self.firsts.insert(block, entry.0);
         } else if self.blocks[block].len() == MAX_BLOCK_LEN {

@@ -87,7 +87,8 @@ impl<S: Spread> State<S> {
     pub(crate) fn flush(&mut self, cx: &mut Context<'_, Self>) {
         let own = &self.table.get(self.me).expect("the local node's entry is created at the start").endpoint;
         let Some(persistence) = self.persistence.as_mut().filter(|persistence| persistence.writing.is_none()) else { return };
-        let (generation, shared) = (std::mem::take(&mut persistence.generation), std::mem::take(&mut persistence.shared));
+        let generation = std::mem::take(&mut persistence.generation);
+        let shared = std::mem::take(&mut persistence.shared);
         let mut batch = Batch::new();
         if generation {
             batch.push((GENERATION_KEY.to_vec(), Some(own.heart_beat.generation.to_be_bytes().to_vec())));
@@ -133,14 +134,16 @@ fn decode_key(row: &[u8]) -> Option<Key> {
 }
 
 fn decode_value(row: &[u8], bytes: &[u8]) -> Option<(Key, Value)> {
-    let (key, mut value) = (decode_key(row)?, Reader::new(bytes));
+    let key = decode_key(row)?;
+    let mut value = Reader::new(bytes);
     let stamp = Some(Hlc(value.u64().ok()?));
     let text = std::str::from_utf8(value.rest()).ok().filter(|text| text.len() <= Value::MAX)?;
     Some((key, Value { value: text.into(), version: 0, stamp }))
 }
 
 fn decode_tombstone(row: &[u8], bytes: &[u8]) -> Option<(Key, Hlc)> {
-    let (key, mut value) = (decode_key(row)?, Reader::new(bytes));
+    let key = decode_key(row)?;
+    let mut value = Reader::new(bytes);
     let at = Hlc(value.u64().ok()?);
     (value.rest() == TOMBSTONE).then_some((key, at))
 }

@@ -39,7 +39,8 @@ impl<S: Spread> State<S> {
     /// from those of other processes whatever the clock and the disk did, and the node audits the copies that its peers hold.
     #[must_use]
     pub fn with_session(mut self, session: u64) -> Self {
-        (self.repair.session, self.repair.audits_due) = (Some(session), INITIAL_AUDITS);
+        self.repair.session = Some(session);
+        self.repair.audits_due = INITIAL_AUDITS;
         self
     }
 

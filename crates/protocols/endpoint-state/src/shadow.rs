@@ -57,7 +57,8 @@ impl<S: Spread> State<S> {
     }
 
     fn on_shadow_answer(&mut self, cx: &mut Context<'_, Self>, from: Origin, ack: Ack) {
-        let (me, seeds) = (self.me, self.detection.seeds().len());
+        let me = self.me;
+        let seeds = self.detection.seeds().len();
         let Phase::Shadow(shadow) = &mut self.phase else { return };
         for delta in ack.deltas.into_iter().filter(|delta| delta.node == me) {
             shadow.seen = shadow.seen.max(Some(delta.generation));

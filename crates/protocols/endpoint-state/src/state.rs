@@ -226,7 +226,8 @@ impl<S: Spread> State<S> {
             return;
         }
         let above = if is_own && self.tree.release() { 0 } else { above };
-        let (live, mut out) = (Sorted(self.detection.live()), Vec::new());
+        let live = Sorted(self.detection.live());
+        let mut out = Vec::new();
         let peers = self.liveness().peers(&live, cx.peers);
         let above = self.spread.news((node, above), from, self.me, peers, cx.rng, &mut out);
         let successor = peers.next(self.me).filter(|successor| out.contains(successor));

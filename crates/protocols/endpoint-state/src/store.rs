@@ -73,7 +73,8 @@ impl<S: Spread> State<S> {
         changes: impl IntoIterator<Item = (Key, SharedWrite)>,
         is_reload: bool,
     ) {
-        let (mut removed, mut changes) = (Vec::new(), changes.into_iter().collect::<BTreeMap<Key, SharedWrite>>());
+        let mut removed = Vec::new();
+        let mut changes = changes.into_iter().collect::<BTreeMap<Key, SharedWrite>>();
         if is_reload {
             let gone = self.table.store_cache.values(None).filter(|cached| !changes.contains_key(cached.0));
             let gone = gone
@@ -179,9 +180,11 @@ impl<S: Spread> State<S> {
     /// Publishes keys of the store for the members that lack it. Each call checks the next batch of keys.
     fn mirror_shared_keys(&mut self, cx: &mut Context<'_, Self>) {
         let mut checked = 0;
-        let (mut unpublished, mut last) = (Vec::new(), None);
+        let mut unpublished = Vec::new();
+        let mut last = None;
         for (key, writer, value) in self.table.store_cache.values(self.store.mirror_cursor.as_ref()).take(MIRROR_BATCH) {
-            (checked, last) = (checked + 1, Some(key.clone()));
+            checked = checked + 1;
+            last = Some(key.clone());
             let is_current = |(_, other): (PeerId, &Value)| other.stamp >= value.stamp;
             if self.is_publisher_for(cx, writer) && !self.table.published(key).any(is_current) {
                 unpublished.push((key.clone(), value.clone()));

@@ -185,7 +185,8 @@ impl<S: Spread> State<S> {
         if self.detection.live().is_empty() {
             return;
         }
-        let (is_mixed, is_late) = (self.legacy_member(cx).is_some(), self.tree.attempts >= MAX_FAST_ATTEMPTS);
+        let is_mixed = self.legacy_member(cx).is_some();
+        let is_late = self.tree.attempts >= MAX_FAST_ATTEMPTS;
         if self.tree.is_withholding && (is_mixed || is_late) {
             self.disseminate(cx, self.me, 0, None);
         }
@@ -204,7 +205,8 @@ impl<S: Spread> State<S> {
 
     /// Selects the peer to contact: a parent or, for a root that is waiting for its first child, any peer.
     fn candidate(&self, cx: &mut Context<'_, Self>, is_late: bool) -> Option<PeerId> {
-        let (live, rank) = (self.detection.live(), self.rank_by_id());
+        let live = self.detection.live();
+        let rank = self.rank_by_id();
         let lower = &live[..rank];
         if is_late {
             // Members without endpoint state never respond.
@@ -256,7 +258,9 @@ impl<S: Spread> State<S> {
     fn link_to_parent(&mut self, cx: &mut Context<'_, Self>, parent: PeerId) {
         // The time since the first request is at least a round trip.
         let round_trip = RETRY_INTERVAL * self.tree.attempts.saturating_sub(1).min(MAX_FAST_ATTEMPTS);
-        (self.tree.parent, self.tree.attach_at, self.tree.is_withholding) = (Some(parent), None, false);
+        self.tree.parent = Some(parent);
+        self.tree.attach_at = None;
+        self.tree.is_withholding = false;
         self.tree.links.insert(parent, Link::unchecked());
         self.start_exchange(cx, parent);
         self.postpone_check(cx.now + round_trip);
@@ -266,7 +270,9 @@ impl<S: Spread> State<S> {
     fn unlink(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
         self.tree.links.remove(&peer);
         if self.tree.parent == Some(peer) {
-            (self.tree.parent, self.tree.former_parent, self.tree.attempts) = (None, Some(peer), 0);
+            self.tree.parent = None;
+            self.tree.former_parent = Some(peer);
+            self.tree.attempts = 0;
         }
         // The peer may also have been the last member that kept the cluster from using the tree.
         self.attach_soon(cx);

@@ -70,7 +70,8 @@ impl Validator {
         let at = (node, key.clone());
         if let Some((last, when)) = self.last.get(&at) {
             let since = now.since(*when) + if own { Duration::ZERO } else { TRANSIT_ALLOWANCE };
-            let (by, most) = ((number - last).abs(), rate * since.as_micros() as f64 / 1e6);
+            let by = (number - last).abs();
+            let most = rate * since.as_micros() as f64 / 1e6;
             if by > most {
                 return Err(Breach::Change { by, most });
             }

@@ -33,11 +33,13 @@ pub fn name(node: PeerId) -> String {
 
 /// Builds both nodes, runs an exchange from .1 to .2, and returns it as seen by .1.
 pub fn run() -> Exchange {
-    let (mut one, mut two) = (node(1, &STATE_OF_1), node(2, &STATE_OF_2));
+    let mut one = node(1, &STATE_OF_1);
+    let mut two = node(2, &STATE_OF_2);
     let normal = Value { value: "token".into(), version: 62, stamp: None };
     two.table.put(PeerId(2), &Key::own("normal"), normal).expect("a single value is within the limits");
     let mut sent = turn(&mut one, |state, cx| state.send_all_syns(cx, PeerId(2)));
-    let (mut from, mut to) = (1, 2);
+    let mut from = 1;
+    let mut to = 2;
     while let Some(message) = sent.pop() {
         let receiver = if to == 1 { &mut one } else { &mut two };
         let origin = Origin { peer: Some(PeerId(from)), path: Path::new(from, None) };
@@ -67,7 +69,8 @@ pub(crate) fn insert_endpoint(table: &mut Table, node: PeerId, generation: u64, 
 
 /// Runs one turn, and returns the messages sent in it.
 pub(crate) fn turn(state: &mut State, f: impl FnOnce(&mut State, &mut Context<'_, State>)) -> Vec<Message> {
-    let (mut sink, mut rng) = (Recorder::default(), Rng::seeded(1));
+    let mut sink = Recorder::default();
+    let mut rng = Rng::seeded(1);
     f(state, &mut Context::new(Time::ZERO, Wall(0), &mut rng, &NoPeers, &mut sink));
     sink.messages
 }

@@ -262,7 +262,8 @@ fn sums(input: &mut Reader<'_>) -> Result<Sums, Malformed> {
 }
 
 fn syn(input: &mut Reader<'_>) -> Result<Syn, Malformed> {
-    let (from, to) = (peer(input)?, peer(input)?);
+    let from = peer(input)?;
+    let to = peer(input)?;
     let base = generation(input, 0)?;
     let digests = list(input, |input| digest(input, base))?;
     check_base(base, &digests, &[])?;
@@ -274,7 +275,8 @@ fn syn(input: &mut Reader<'_>) -> Result<Syn, Malformed> {
 }
 
 fn digest(input: &mut Reader<'_>, base: u64) -> Result<Digest, Malformed> {
-    let (node, generation) = (peer(input)?, generation(input, base)?);
+    let node = peer(input)?;
+    let generation = generation(input, base)?;
     let version = input.varint()?;
     if version > HeartBeat::MAX_VERSION && version != HeartBeat::REMOVED {
         return Err(Malformed("version beyond its bound"));
@@ -295,7 +297,8 @@ fn delta(input: &mut Reader<'_>, base: u64) -> Result<Delta, Malformed> {
     if generation == 0 {
         return Err(Malformed("news of no life"));
     }
-    let (above, heartbeat) = (version(input)?, version(input)?);
+    let above = version(input)?;
+    let heartbeat = version(input)?;
     let age = if flags & AGED == 0 { 0 } else { u32::try_from(input.varint()?).map_err(|_| Malformed("age too large"))? };
     let values = if flags & VALUES == 0 { Vec::new() } else { list(input, value)? };
     let versions = || std::iter::once(above).chain(values.iter().map(|x| x.1.version));

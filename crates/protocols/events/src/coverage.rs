@@ -78,7 +78,8 @@ impl<S: Spread> Events<S> {
         }
         // Wait for the reports of the subtree first, assuming that the tree is at most log2(n) deep.
         let depth = (cx.peers.cluster_size() + 1).ilog2().saturating_sub(u32::from(arrival.hop)).max(1);
-        let (id, wait) = (event.stamp.id, self.hop_time() * depth);
+        let id = event.stamp.id;
+        let wait = self.hop_time() * depth;
         self.trackers.push(CoverageTracker::new(id, cx.now, arrival.hop, arrival.via, known, wait));
         self.schedule_reports(cx);
     }
@@ -114,14 +115,17 @@ impl<S: Spread> Events<S> {
             return cx.reject(from, "report by a stranger");
         };
         self.counters.reports += 1;
-        let (id, seq) = (report.id, report.seq);
+        let id = report.id;
+        let seq = report.seq;
         let answer = self.merge_report(cx, peer, report);
         cx.send(peer, Message::Answer { id, seq, answer });
     }
 
     /// Merges a peer's report into the tracker of its event, and returns the answer to send.
     fn merge_report(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, report: Report) -> Answer {
-        let (now, hop_time, me) = (cx.now, self.hop_time(), self.me);
+        let now = cx.now;
+        let hop_time = self.hop_time();
+        let me = self.me;
         let Some(tracker) = self.trackers.iter_mut().find(|tracker| tracker.id == report.id) else { return Answer::NotMine };
         if tracker.finished {
             return Answer::Over;
@@ -183,7 +187,8 @@ impl<S: Spread> Events<S> {
     /// Sends the reports that are due.
     pub(crate) fn send_reports(&mut self, cx: &mut Context<'_, Self>) {
         self.expire(cx.now);
-        let (now, hop_time) = (cx.now, self.hop_time());
+        let now = cx.now;
+        let hop_time = self.hop_time();
         let mut trackers = std::mem::take(&mut self.trackers);
         for tracker in trackers.iter_mut().filter(|tracker| tracker.has_unacked() && tracker.due <= now) {
             let mut out = Vec::new();

@@ -59,7 +59,8 @@ impl Difference {
 
     /// Returns the reply to `hello`, and the recent events that the initiator lacks. The floors must already be merged.
     pub(crate) fn reply(&mut self, store: &Store, clock: u64, hello: &Hello) -> (Reply, Vec<Stamp>) {
-        (self.salt, self.since) = (hello.salt, hello.since);
+        self.salt = hello.salt;
+        self.since = hello.since;
         let (recent, max_rest) = match hello.recent.strip_suffix(&LARGE_WINDOW) {
             Some(recent) => (recent, usize::MAX),
             None => (&hello.recent[..], MAX_LIST),

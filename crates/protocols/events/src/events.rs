@@ -296,7 +296,8 @@ impl<S: Spread> Events<S> {
             cx.send_group(stored.message(cx.now));
         }
         self.batch.add_load(cx.now);
-        let (via, mut out) = (stored.arrival.via, Vec::new());
+        let via = stored.arrival.via;
+        let mut out = Vec::new();
         let is_batched = transport != Transport::Group && stored.event.wait == Wait::No && self.is_batching(cx.now);
         if transport == Transport::Group || is_batched {
             self.spread.overheard(stamp);
@@ -325,7 +326,9 @@ impl<S: Spread> Events<S> {
         if !cx.peers.is_member(to) {
             return;
         }
-        let (store, counters, now) = (&self.store, &mut self.counters, cx.now);
+        let store = &self.store;
+        let counters = &mut self.counters;
+        let now = cx.now;
         self.spread.fill(to, cx.peers.cluster_size(), &mut |stamp| {
             let Some(stored) = store.get(&stamp) else { return true };
             let message = stored.message(now);

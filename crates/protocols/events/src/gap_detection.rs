@@ -30,7 +30,8 @@ impl<S: Spread> Events<S> {
             // Two nodes that lack the same event also have equal digests. So a match resolves a mismatch only during a quiet
             // period, and only if it comes from the peer whose digest differed.
             if quiet && self.mismatch_peer.is_none_or(|other| other == peer) {
-                (self.mismatch_since, self.mismatch_peer) = (None, None);
+                self.mismatch_since = None;
+                self.mismatch_peer = None;
             }
             self.matched_since_session = true;
             self.confirmation.on_matching_digest();
@@ -70,7 +71,8 @@ impl<S: Spread> Events<S> {
     /// Pushes the newest events to a peer whose digest differs. This usually repairs the gap with a single datagram.
     fn push_recent(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
         let mut budget = MAX_PUSH_BYTES;
-        let (now, candidates) = (cx.now, self.store.entries().rev().take(MAX_PUSH_CANDIDATES));
+        let now = cx.now;
+        let candidates = self.store.entries().rev().take(MAX_PUSH_CANDIDATES);
         for stored in candidates.filter(|stored| now.since(stored.received_at) < MAX_PUSH_AGE) {
             let message = stored.message(now);
             let Some(left) = budget.checked_sub(message.size()) else { return };

@@ -89,7 +89,9 @@ impl<S: Spread> Events<S> {
         if self.infective.is_empty() || self.neighbour_check.is_open() {
             return;
         }
-        let (spread, batch, peers) = (&self.spread, &self.batch, cx.peers.cluster_size());
+        let spread = &self.spread;
+        let batch = &self.batch;
+        let peers = cx.peers.cluster_size();
         self.infective.retain(|stamp| {
             let is_active = spread.tells(stamp, peers) || batch.contains(stamp) || self.delivery.order.contains(stamp);
             if !is_active {

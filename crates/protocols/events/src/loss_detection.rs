@@ -43,7 +43,8 @@ impl<S: Spread> Events<S> {
         for run in runs.filter(|run| run.last.ltime <= clock && !mutant("skipped Lamport times not counted")) {
             let began = run.began.filter(|began| *began >= self.member_since);
             if self.store.report(Run { began, ..run }) {
-                (self.loss_detection.suspected, self.loss_detection.reported_at) = (true, Some(cx.now));
+                self.loss_detection.suspected = true;
+                self.loss_detection.reported_at = Some(cx.now);
             }
         }
         self.record_losses(cx);

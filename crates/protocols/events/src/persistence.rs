@@ -268,7 +268,8 @@ impl<S: Spread> Events<S> {
             persistence.set_anchor(stamp);
         }
         let Some(marker) = persistence.marker.filter(|_| persistence.losses_counted < losses.count()) else { return };
-        (persistence.losses_counted, persistence.losses_counted_to) = (losses.count(), losses.examined());
+        persistence.losses_counted = losses.count();
+        persistence.losses_counted_to = losses.examined();
         persistence.schedule_put(cx, marker);
     }
 
@@ -290,7 +291,8 @@ impl<S: Spread> Events<S> {
         };
         persistence.record_len();
         persistence.rewrite_restored();
-        let (put, delete) = (std::mem::take(&mut persistence.put), std::mem::take(&mut persistence.delete));
+        let put = std::mem::take(&mut persistence.put);
+        let delete = std::mem::take(&mut persistence.delete);
         let mut batch: Batch = put.iter().map(|stamp| (encode_key(stamp), Some(persistence.value_of(stamp)))).collect();
         batch.extend(delete.iter().map(|stamp| (encode_key(stamp), None)));
         persistence.writing = Some((cx.persist(batch), put, delete));
@@ -319,6 +321,8 @@ fn encode_key(stamp: &Stamp) -> Vec<u8> {
 
 fn decode_key(key: &[u8]) -> Option<Stamp> {
     let mut input = Reader::new(key);
-    let (ltime, origin, serial) = (input.u64().ok()?, PeerId(input.u64().ok()?), input.u32().ok()?);
+    let ltime = input.u64().ok()?;
+    let origin = PeerId(input.u64().ok()?);
+    let serial = input.u32().ok()?;
     input.is_empty().then_some(Stamp { ltime, id: EventId { origin, serial } })
 }

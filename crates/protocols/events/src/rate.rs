@@ -71,7 +71,8 @@ pub(crate) struct Throttle {
 impl Throttle {
     /// Creates the throttle for a window with these limits.
     pub(crate) fn new(max_len: usize, max_bytes: usize) -> Throttle {
-        let (burst_len, burst_bytes) = (max_len.div_ceil(RATE_DIVISOR), max_bytes.div_ceil(RATE_DIVISOR));
+        let burst_len = max_len.div_ceil(RATE_DIVISOR);
+        let burst_bytes = max_bytes.div_ceil(RATE_DIVISOR);
         Throttle { recent: BinaryHeap::new(), bytes: 0, burst_len, burst_bytes }
     }
 

@@ -43,11 +43,13 @@ impl<S: Spread> Events<S> {
 
     /// Sends the requests that are due to a random peer.
     pub(crate) fn request_missing(&mut self, cx: &mut Context<'_, Self>) {
-        let (now, mut due) = (cx.now, Vec::new());
+        let now = cx.now;
+        let mut due = Vec::new();
         self.missing.0.retain(|id, (at, attempts)| {
             let is_missing = self.store.find(*id).is_none();
             if is_missing && *at <= now && due.len() < MAX_REQUESTS {
-                (*at, *attempts) = (now + self.config.quiet / ATTEMPTS_PER_QUIET, *attempts + 1);
+                *at = now + self.config.quiet / ATTEMPTS_PER_QUIET;
+                *attempts = *attempts + 1;
                 due.push(*id);
             }
             is_missing && *attempts < MAX_ATTEMPTS

@@ -92,7 +92,8 @@ impl<S: Spread> Events<S> {
                     self.counters.too_far += 1;
                     return cx.reject(from, "event from too far ahead");
                 }
-                let (stamp, age) = (event.stamp, Duration::from_millis(age.into()));
+                let stamp = event.stamp;
+                let age = Duration::from_millis(age.into());
                 let seen = self.receive_event(cx, event, Arrival { age, via: peer, hop }, Transport::Repair);
                 self.on_repaired(cx.now, age);
                 if let Some(session) = self.sessions.get(stream) {
@@ -195,7 +196,8 @@ impl<S: Spread> Events<S> {
             }
             self.matched_since_session = false;
             self.mismatches = 0;
-            (self.mismatch_since, self.mismatch_peer) = (None, None);
+            self.mismatch_since = None;
+            self.mismatch_peer = None;
         }
     }
 }

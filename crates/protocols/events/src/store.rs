@@ -108,8 +108,10 @@ impl Store {
     }
 
     pub(crate) fn insert(&mut self, stored: StoredEvent) -> Seen {
-        let (stamp, cost) = (stored.event.stamp, stored.event.size());
-        let (now, age) = (stored.received_at, stored.arrival.age);
+        let stamp = stored.event.stamp;
+        let cost = stored.event.size();
+        let now = stored.received_at;
+        let age = stored.arrival.age;
         let seen = self.window.insert(stamp, stored, cost);
         if seen == Seen::New {
             self.ltimes.insert(stamp.id, stamp.ltime);

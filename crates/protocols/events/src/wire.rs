@@ -147,7 +147,8 @@ impl Wire for Message {
             CHECKED => Message::Checked,
             REPORT => Message::Report(Report { id: id(input)?, hop: input.u8()?, seq: varint_u32(input)?, have: have(input)? }),
             ANSWER => {
-                let (id, seq) = (id(input)?, varint_u32(input)?);
+                let id = id(input)?;
+                let seq = varint_u32(input)?;
                 let answer = *ANSWERS.get(usize::from(input.u8()?)).ok_or(Malformed("no such answer"))?;
                 Message::Answer { id, seq, answer }
             }

@@ -80,7 +80,8 @@ impl Assignment<'_> {
     /// Returns the load limit: 5% above the average load of the members that are eligible for one of the `free` slots.
     fn limit(&self, rank: usize, free: &[u16]) -> usize {
         let accepts = |zone| !self.needs_new_zone(rank) || free.iter().any(|slot| !self.has_zone(*slot, rank, zone));
-        let (mut acceptors, mut slots) = (0, free.len());
+        let mut acceptors = 0;
+        let mut slots = free.len();
         for (indices, _) in self.zones.iter().zip(0..).filter(|(_, zone)| accepts(*zone)) {
             acceptors += indices.len();
             slots += self.load[usize::from(indices.start)..usize::from(indices.end)].iter().sum::<usize>();
@@ -91,7 +92,8 @@ impl Assignment<'_> {
     /// Assigns owners of this rank to the `free` slots. Returns the slots for which no member below the limit was eligible.
     fn assign_rank(&mut self, rank: usize, free: Vec<u16>, limit: usize) -> Vec<u16> {
         let mut acceptors: Vec<Acceptor> = self.load.iter().map(|load| Acceptor::new(limit.saturating_sub(*load))).collect();
-        let (mut proposing, mut unassigned) = (free, Vec::new());
+        let mut proposing = free;
+        let mut unassigned = Vec::new();
         while !proposing.is_empty() {
             for slot in proposing.drain(..) {
                 match self.best_candidate(rank, slot, &acceptors) {

@@ -33,7 +33,9 @@ impl Candidates {
         let kept: Vec<Option<u16>> = old.iter().map(|member| new.remove(&member.id)).collect();
         let new: Vec<(Member, u16)> = new.into_values().map(|index| (members[usize::from(index)], index)).collect();
 
-        let (mut listed, mut ends, mut offers) = (Vec::new(), Vec::new(), Vec::<Offer>::new());
+        let mut listed = Vec::new();
+        let mut ends = Vec::new();
+        let mut offers = Vec::<Offer>::new();
         for slot in 0..SLOTS {
             let new = new.iter().map(|(member, index)| (member.weight(slot), *index));
             offers.clear();

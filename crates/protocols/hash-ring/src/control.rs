@@ -210,8 +210,10 @@ impl Control {
             Some(duration) => cx.set(Timer::Drained, duration),
             None => cx.cancel(Timer::Drained),
         }
-        (self.role.wanted, self.drain) = (status, drain.map(|duration| (cx.wall, duration)));
-        (self.is_commanded, self.was_refused) = (true, false);
+        self.role.wanted = status;
+        self.drain = drain.map(|duration| (cx.wall, duration));
+        self.is_commanded = true;
+        self.was_refused = false;
         if self.configured.is_some() {
             self.store(cx);
             self.is_blocked = true;
@@ -311,7 +313,8 @@ impl Protocol for Control {
     fn on_timer(&mut self, cx: &mut Context<'_, Self>, timer: Timer) {
         match timer {
             Timer::Tick => {
-                (self.is_tick_due, self.was_refused) = (true, false);
+                self.is_tick_due = true;
+                self.was_refused = false;
                 if self.needs_store {
                     self.store(cx);
                 }
@@ -325,7 +328,8 @@ impl Protocol for Control {
     fn on_stored(&mut self, cx: &mut Context<'_, Self>, receipt: Receipt, outcome: Result<(), PersistError>) {
         if self.storing.take_if(|storing| *storing == receipt).is_some() {
             // A failing disk must not keep an operator from draining the node. The write is retried on each tick.
-            (self.is_blocked, self.needs_store) = (false, outcome.is_err());
+            self.is_blocked = false;
+            self.needs_store = outcome.is_err();
             cx.cancel(Timer::StoreTimeout);
         }
     }

@@ -18,7 +18,8 @@ impl Ring {
     pub fn moves<'a>(&'a self, next: &'a Ring, owners: usize) -> impl Iterator<Item = Move> + 'a {
         let list = move |ring: &Ring, slot| ring.owners(slot).take(owners).collect::<Vec<_>>();
         (0..SLOTS).flat_map(move |slot| {
-            let (before, after) = (list(self, slot), list(next, slot));
+            let before = list(self, slot);
+            let after = list(next, slot);
             let gone = before.iter().filter(|owner| !after.contains(owner));
             let mut from: Vec<PeerId> = gone.copied().collect();
             from.reverse();

@@ -68,7 +68,8 @@ impl HyParView {
     /// Records a message from `peer`: resets its ping count, or establishes the link if its request was accepted.
     pub(crate) fn mark_seen(&mut self, cx: Cx<'_, '_>, peer: PeerId, message: &Message) {
         if let Ok(i) = self.find(peer) {
-            (self.links[i].last_seen, self.links[i].pings) = (cx.now, 0);
+            self.links[i].last_seen = cx.now;
+            self.links[i].pings = 0;
         } else if !matches!(message, Message::Join(_) | Message::Neighbour { .. } | Message::Disconnect(_))
             && let Some(i) = self.accepted.iter().position(|accepted| accepted.descriptor.id() == peer)
         {
@@ -112,7 +113,8 @@ impl HyParView {
         let link = self.links.remove(self.find(peer).ok()?);
         self.seed_watch.on_link_change(peer, false);
         self.track_temporary_address(cx, peer);
-        (self.refusals, self.retry_at) = (0, cx.now);
+        self.refusals = 0;
+        self.retry_at = cx.now;
         self.notify_change(cx, peer, change);
         Some(link.descriptor)
     }

@@ -40,7 +40,8 @@ impl Census {
     /// Starts `epoch` with only the local node's hash.
     pub(crate) fn begin(&mut self, now: Time, me: PeerId, epoch: u32) {
         self.previous = self.estimate();
-        (self.epoch, self.since) = (epoch, now);
+        self.epoch = epoch;
+        self.since = now;
         self.lowest.clear();
         self.merge(now, &[(mix(me.0 ^ mix(u64::from(epoch))) >> 32) as u32]);
     }

@@ -27,7 +27,8 @@ impl HyParView {
     }
 
     pub(crate) fn on_tick(&mut self, cx: Cx<'_, '_>) {
-        let (every, now) = (self.config.every, cx.now);
+        let every = self.config.every;
+        let now = cx.now;
         cx.set(Timer::Beat, every);
         self.usage = crate::TickUsage::default();
         self.ping(cx, |link| link.pings == 0 && now.since(link.last_seen) >= every);
@@ -48,9 +49,11 @@ impl HyParView {
 
     /// Pings the neighbours that match `which`.
     fn ping(&mut self, cx: Cx<'_, '_>, which: impl Fn(&Neighbour) -> bool) {
-        let (mark, due) = (self.mark(cx.now, true), cx.now + self.config.answer);
+        let mark = self.mark(cx.now, true);
+        let due = cx.now + self.config.answer;
         for link in self.links.iter_mut().filter(|link| which(link)) {
-            (link.pings, link.due) = (link.pings + 1, due);
+            link.pings = link.pings + 1;
+            link.due = due;
             cx.send(link.descriptor.id(), Message::Ping(mark));
         }
         self.schedule_timeout(cx);
@@ -58,7 +61,8 @@ impl HyParView {
 
     /// Pings again the neighbours whose ping has timed out, and fails those that have reached the limit.
     pub(crate) fn retry_pings(&mut self, cx: Cx<'_, '_>) {
-        let (now, max) = (cx.now, self.config.pings);
+        let now = cx.now;
+        let max = self.config.pings;
         let late = |link: &Neighbour| link.pings > 0 && link.due <= now;
         let failed = self.links.iter().filter(|link| late(link) && link.pings >= max).map(|link| link.descriptor.id());
         failed.collect::<Vec<PeerId>>().into_iter().for_each(|peer| self.fail(cx, peer));
@@ -69,7 +73,8 @@ impl HyParView {
     /// once per tick.
     pub(crate) fn verify_neighbours(&mut self, cx: Cx<'_, '_>) {
         if !std::mem::replace(&mut self.usage.verified, true) {
-            let (now, recent) = (cx.now, self.config.answer);
+            let now = cx.now;
+            let recent = self.config.answer;
             self.ping(cx, |link| link.pings == 0 && now.since(link.last_seen) > recent);
         }
     }

@@ -334,7 +334,8 @@ impl Protocol for HyParView {
 
     fn on_start(&mut self, cx: &mut Context<'_, Self>) {
         cx.set_peer_record(self.id(), Some(&self.record));
-        let (tick, shuffle) = (self.config.every, self.config.shuffle_every);
+        let tick = self.config.every;
+        let shuffle = self.config.shuffle_every;
         // Random offsets keep nodes that start together from ticking in step.
         let first = cx.rng.between(Duration::ZERO, tick);
         cx.set(Timer::Beat, first);

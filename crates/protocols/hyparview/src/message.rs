@@ -177,12 +177,14 @@ impl Wire for Message {
             DISCONNECT => Message::Disconnect(read_optional(input)?),
             PING => {
                 let flags = input.u8()?;
-                let (settled, linked) = (flags & SETTLED != 0, flags & LINKED != 0);
+                let settled = flags & SETTLED != 0;
+                let linked = flags & LINKED != 0;
                 let mark = Mark { epoch: input.u32()?, digest: input.u32()?, links: flags & LINKS, settled, linked };
                 if flags & ACK != 0 { Message::Ack(mark) } else { Message::Ping(mark) }
             }
             CENSUS => {
-                let (epoch, n) = (input.u32()?, usize::from(input.u8()?));
+                let epoch = input.u32()?;
+                let n = usize::from(input.u8()?);
                 if n > crate::census::MAX_HASHES {
                     return Err(Malformed("too many hashes"));
                 }

@@ -22,7 +22,8 @@ impl HyParView {
         self.seeds.retain(|seed| !contacts.contains(seed));
         contacts.iter().rev().for_each(|contact| self.seeds.push_front(*contact));
         self.seeds.truncate(MAX_SEEDS);
-        (self.refusals, self.retry_at) = (0, cx.now);
+        self.refusals = 0;
+        self.retry_at = cx.now;
         if self.links.is_empty() {
             self.send_join(cx);
         } else {

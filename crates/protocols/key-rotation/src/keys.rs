@@ -56,7 +56,8 @@ pub struct Keys {
 impl Keys {
     /// Returns the keys of a member that has not taken part in a rotation.
     pub fn new(file: &KeyRing) -> Keys {
-        let (held, file) = (file.split().collect(), file.ids().collect());
+        let held = file.split().collect();
+        let file = file.ids().collect();
         Keys { held, epoch: 0, proposal: None, file, received: Vec::new(), replaced: Vec::new() }
     }
 
@@ -134,7 +135,8 @@ impl Keys {
             }
         }
         self.received.retain(|id| find_listed(*id).is_none());
-        (self.held, self.file) = (merged, file.ids().collect());
+        self.held = merged;
+        self.file = file.ids().collect();
         self.forget_dropped();
         true
     }
@@ -161,7 +163,8 @@ impl Keys {
         if self.proposal != Some(proposal) {
             return false;
         }
-        let (before, needed) = (self.held.len(), [self.held[0].primary_id(), proposal.key]);
+        let before = self.held.len();
+        let needed = [self.held[0].primary_id(), proposal.key];
         self.held.retain(|key| needed.contains(&key.primary_id()) || keep.contains(&key.primary_id()));
         self.held.len() < before
     }

@@ -133,7 +133,8 @@ fn put_change(out: &mut Vec<u8>, change: &Change, is_forced: bool, wrap: impl Fn
 
 fn take_change(kind: u8, input: &mut Reader<'_>, ring: &KeyRing) -> Result<Request, Malformed> {
     let flags = input.u8()?;
-    let (proposal, is_decided) = (Proposal { epoch: input.u32()?, key: KeyId(input.u32()?) }, flags & DECIDED != 0);
+    let proposal = Proposal { epoch: input.u32()?, key: KeyId(input.u32()?) };
+    let is_decided = flags & DECIDED != 0;
     let change = match kind {
         INSTALL => {
             let key = take_key(input, ring)?.filter(|key| key.primary_id() == proposal.key);

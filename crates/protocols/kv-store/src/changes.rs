@@ -151,7 +151,9 @@ impl Journal {
         if from.process != self.process || from.sequence < self.first || from.sequence > end.sequence {
             return Changes { next: end, gap: true, ..Changes::default() };
         }
-        let (mut changes, mut next, mut bytes) = (Vec::new(), from, 0);
+        let mut changes = Vec::new();
+        let mut next = from;
+        let mut bytes = 0;
         for entry in self.entries.range((from.sequence - self.first) as usize..) {
             if changes.len() == limit || bytes >= MAX_PAGE_BYTES {
                 break;

@@ -84,7 +84,8 @@ impl Comparisons {
     }
 
     pub(crate) fn on_success(&mut self, now: Time) {
-        (self.succeeded_at, self.lag) = (Some(now), 0);
+        self.succeeded_at = Some(now);
+        self.lag = 0;
     }
 
     /// Updates the lag from a peer's anti-entropy message. Returns `true` if the message shows that both replicas are identical.

@@ -61,7 +61,8 @@ impl Deferred {
     /// Requests a handshake and keeps `pending` until it is complete. Returns `false` if there is no room for the message.
     pub(crate) fn add(&mut self, peer: PeerId, now: Time, pending: Pending) -> bool {
         let (Pending::Inbound(_, message) | Pending::Outbound(message)) = &pending;
-        let (size, room) = (message.size() + MESSAGE_OVERHEAD, MAX_BYTES - self.bytes);
+        let size = message.size() + MESSAGE_OVERHEAD;
+        let room = MAX_BYTES - self.bytes;
         let waiting = self.waiting(peer, now);
         if size > room || waiting.messages.len() == MAX_MESSAGES {
             return false;

@@ -125,7 +125,8 @@ impl KeyIndex {
             let from = rest.first().unwrap_or(&row).clone();
             self.blocks.insert(at + 1, Block::new(from.key_bytes(), rest));
             if i > half || is_last {
-                (at, i) = (at + 1, i - half);
+                at = at + 1;
+                i = i - half;
             }
         }
         self.blocks[at].insert(i, row);

@@ -242,7 +242,8 @@ impl Kv {
     ) -> R {
         let peers = Sorted(if with_presumed { self.replicas.all(self.id()) } else { self.replicas.active() });
         let mut rng = cx.rng.clone();
-        let (now, wall) = (cx.now, cx.wall);
+        let now = cx.now;
+        let wall = cx.wall;
         let mut sink = TunnelSink { cx, tunnels: &self.tunnels, sender: self.repair.ledger().sender() };
         let mut unused_rng = rng.clone();
         let mut diverted = Context::new(now, wall, &mut unused_rng, &peers, &mut sink);
@@ -455,7 +456,8 @@ impl Protocol for Kv {
     type Event = Event;
 
     fn on_start(&mut self, cx: &mut Context<'_, Self>) {
-        let (process, salt) = (cx.rng.bits() as u32, cx.rng.bits());
+        let process = cx.rng.bits() as u32;
+        let salt = cx.rng.bits();
         let table = self.repair.ledger_mut();
         table.clock.start(salt);
         let downtime = table.start(process, cx.wall);

@@ -134,7 +134,8 @@ impl Notation for Message {
                     Item::Value(row) => format!("{} {}", row.key(), row.version()),
                     Item::Gone(key, gone) => format!("{key:?} gone {}", gone.stamp),
                 });
-                let (shown, more) = (shown.collect::<Vec<_>>().join(", "), items.len().saturating_sub(3));
+                let shown = shown.collect::<Vec<_>>().join(", ");
+                let more = items.len().saturating_sub(3);
                 let more = if more == 0 { String::new() } else { format!(" and {more} more") };
                 format!("tell {shown}{more}, from {} on up to {}", name(*root), name(*last))
             }

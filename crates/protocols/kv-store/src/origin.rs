@@ -61,7 +61,8 @@ impl Origin {
     /// Decides which side adopts the other's database. The two sides reach matching verdicts, at the latest in the next
     /// handshake.
     pub(crate) fn compare(&self, other: &Origin) -> Verdict {
-        let (was_merged, has_merged) = (other.merged.contains(&self.id), self.merged.contains(&other.id));
+        let was_merged = other.merged.contains(&self.id);
+        let has_merged = self.merged.contains(&other.id);
         if self.id == other.id {
             Verdict::Same
         } else if was_merged || has_merged {
@@ -138,7 +139,8 @@ impl Wire for Origin {
     }
 
     fn decode(input: &mut Reader<'_>) -> Result<Origin, Malformed> {
-        let (id, age) = (input.u64()?, input.varint()?);
+        let id = input.u64()?;
+        let age = input.varint()?;
         let flags = input.u8()?;
         if flags > 3 {
             return Err(Malformed("a database of unknown form"));

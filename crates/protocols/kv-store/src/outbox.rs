@@ -57,14 +57,17 @@ impl Outbox {
         packet: usize,
     ) -> Vec<(PeerId, Message)> {
         self.not_before = now + BATCH_INTERVAL;
-        let (mut out, mut budget) = (Vec::new(), MAX_BURST_BYTES);
+        let mut out = Vec::new();
+        let mut budget = MAX_BURST_BYTES;
         while let Some(Update { root, segment, .. }) = self.queue.front() {
-            let (root, segment) = (*root, *segment);
+            let root = *root;
+            let segment = *segment;
             let ring = SpanningTree { peers, me, root, fan_out };
             let children = ring.children(segment, me);
             let same = |update: &Update| (update.root, update.segment) == (root, segment);
             while self.queue.front().is_some_and(same) {
-                let (mut items, mut left) = (Vec::new(), packet - UPDATE_OVERHEAD);
+                let mut items = Vec::new();
+                let mut left = packet - UPDATE_OVERHEAD;
                 while let Some(update) =
                     self.queue.front().filter(|update| same(update) && update.size <= left && items.len() < MAX_ITEMS)
                 {

@@ -155,7 +155,8 @@ impl PushStreams {
 
     pub(crate) fn on_opened(&mut self, stream: StreamId, now: Time) {
         if let Some((_, link)) = self.link_on(stream) {
-            (link.is_open, link.used_at) = (true, now);
+            link.is_open = true;
+            link.used_at = now;
         }
     }
 
@@ -179,7 +180,8 @@ impl PushStreams {
         room: &mut Room<'_, Message>,
     ) -> u64 {
         let Some((peer, link)) = self.link_on(stream) else { return 0 };
-        let (queued, mut started) = (link.queue.len(), 0);
+        let queued = link.queue.len();
+        let mut started = 0;
         link.used_at = now;
         link.is_awake = loop {
             if let Some(message) = link.next_message() {

@@ -73,7 +73,8 @@ impl Reassembly {
         }
         if at == 0 {
             let buffered: usize = self.items.values().filter(|other| other.buffer.is_some()).map(|other| other.size).sum();
-            (item.size, item.buffer) = (size, (buffered + size <= MAX_BUFFERED_BYTES).then(|| Vec::with_capacity(size)));
+            item.size = size;
+            item.buffer = (buffered + size <= MAX_BUFFERED_BYTES).then(|| Vec::with_capacity(size));
         }
         item.received += bytes.len();
         if let Some(buffer) = &mut item.buffer {

@@ -158,7 +158,8 @@ impl Replicas {
     }
 
     fn update(&mut self, peer: PeerId) {
-        let (is_active, is_presumed) = (self.role(peer).is_some_and(|role| self.accept.admits(role)), self.is_presumed(peer));
+        let is_active = self.role(peer).is_some_and(|role| self.accept.admits(role));
+        let is_presumed = self.is_presumed(peer);
         include(&mut self.active, peer, is_active);
         include(&mut self.all, peer, is_active || is_presumed);
     }

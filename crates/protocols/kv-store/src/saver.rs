@@ -96,7 +96,10 @@ pub(crate) struct InFlight {
 impl Saver {
     /// Loads the rows into `table`, freeing each as it is read. Returns the saver and the database that the log belongs to.
     pub(crate) fn restore(table: &mut Table, restored: Restored) -> (Saver, Option<Origin>) {
-        let (mut saver, mut origin, mut time, mut status) = (Saver::default(), None, None, None);
+        let mut saver = Saver::default();
+        let mut origin = None;
+        let mut time = None;
+        let mut status = None;
         for (key, value) in restored.into_rows() {
             let mut input = Reader::new(&value);
             match key.first() {
@@ -126,7 +129,8 @@ impl Saver {
             // Releases without the status row kept node time equal to wall time.
             let (_, wall, unreplicated) = status.filter(|status| status.0 == now).unwrap_or((now, now, 0));
             table.restore_time(now, wall);
-            (saver.wall_offset, saver.has_unreplicated_writes) = (wall.wrapping_sub(now), unreplicated != 0);
+            saver.wall_offset = wall.wrapping_sub(now);
+            saver.has_unreplicated_writes = unreplicated != 0;
         }
         if saver.is_holding() {
             table.hold_all();
@@ -201,7 +205,8 @@ impl Saver {
         let offset = table.clock.wall().0.wrapping_sub(table.now);
         let stepped = (offset.wrapping_sub(self.wall_offset) as i64).unsigned_abs() > CLOCK_STEP_MS;
         if stepped {
-            (self.wall_offset, self.metadata_changed) = (offset, true);
+            self.wall_offset = offset;
+            self.metadata_changed = true;
         }
         stepped
     }
@@ -213,12 +218,16 @@ impl Saver {
         }
         self.continue_rewrite(table);
         let mut position = self.in_flight.back().map_or(self.persisted, |batch| batch.position);
-        let (mut batch, mut hashes, mut size, mut must_reach) = (Batch::new(), Vec::new(), 0, 0);
+        let mut batch = Batch::new();
+        let mut hashes = Vec::new();
+        let mut size = 0;
+        let mut must_reach = 0;
         let mut displaced = Vec::new();
         while (size < BATCH_BYTES || position < must_reach)
             && let Some((next, DirtyKey { hash, batch_end })) = table.unsaved.pop()
         {
-            (position, must_reach) = (next, batch_end.max(must_reach));
+            position = next;
+            must_reach = batch_end.max(must_reach);
             hashes.push(hash);
             let value = table.disk_item(hash).map(|item| encoded(Vec::with_capacity(item.size()), &item));
             size += 17 + value.as_ref().map_or(0, Vec::len);
@@ -266,7 +275,8 @@ impl Saver {
             self.clock = Hlc(clock.0.saturating_add(RESERVATION));
             batch.push((vec![CLOCK], Some(self.clock.0.to_be_bytes().to_vec())));
         }
-        let (now, wall) = (table.now.to_be_bytes(), table.clock.wall().0.to_be_bytes());
+        let now = table.now.to_be_bytes();
+        let wall = table.clock.wall().0.to_be_bytes();
         batch.push((vec![TIME], Some(now.to_vec())));
         batch.push((vec![STATUS], Some([&now[..], &wall, &[self.has_unreplicated_writes.into()]].concat())));
     }
@@ -328,7 +338,9 @@ impl Saver {
         for at in [self.complete_at.as_mut(), repaired_at].into_iter().flatten().filter(|at| **at > self.persisted) {
             *at = table.unsaved.last();
         }
-        (self.is_paused, self.metadata_changed, self.clock) = (true, true, Hlc::default());
+        self.is_paused = true;
+        self.metadata_changed = true;
+        self.clock = Hlc::default();
     }
 }
 

@@ -167,7 +167,8 @@ impl SyncMachine {
     }
 
     pub(crate) fn start(&mut self, now: Time) {
-        (self.since, self.readable_since) = (now, now);
+        self.since = now;
+        self.readable_since = now;
     }
 
     pub(crate) fn state(&self) -> SyncState {
@@ -184,11 +185,13 @@ impl SyncMachine {
 
     /// Returns the previous state if `input` changed it.
     pub(crate) fn apply(&mut self, input: Input, now: Time) -> Option<SyncState> {
-        let (old, new) = (self.state, self.state.next(input));
+        let old = self.state;
+        let new = self.state.next(input);
         if new == old {
             return None;
         }
-        (self.state, self.since) = (new, now);
+        self.state = new;
+        self.since = now;
         if new.is_readable() && !old.is_readable() {
             self.readable_since = now;
         }

@@ -385,7 +385,8 @@ impl Table {
         let old = self.rows.remove(hash.position(), |_, _| true);
         let value = old.as_ref().and_then(Entry::row);
         let is_shared = |row: Option<&Row>| row.is_some_and(|row| row.key_bytes().starts_with(SHARED_PREFIX.as_bytes()));
-        let (was_shared, now_shared) = (is_shared(value), is_shared(entry.as_ref().and_then(Entry::row)));
+        let was_shared = is_shared(value);
+        let now_shared = is_shared(entry.as_ref().and_then(Entry::row));
         self.shared = (
             self.shared.0 + usize::from(now_shared) - usize::from(was_shared),
             self.shared.1 + u64::from(was_shared || now_shared),
@@ -432,7 +433,8 @@ impl Table {
 
     /// Advances node time and expires up to [`MAX_EXPIRIES_PER_TURN`] entries that are due.
     pub(crate) fn expire(&mut self, now: u64) {
-        (self.now, self.transit) = (self.now.max(now), 0);
+        self.now = self.now.max(now);
+        self.transit = 0;
         for _ in 0..MAX_EXPIRIES_PER_TURN {
             let Some(&(until, hash)) = self.deadlines.first() else { break };
             if until > self.now {

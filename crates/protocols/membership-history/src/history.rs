@@ -317,7 +317,8 @@ impl Protocol for History {
     type Event = Event;
 
     fn on_start(&mut self, cx: &mut Context<'_, Self>) {
-        (self.started, self.digest_sent_at) = (cx.now, cx.now);
+        self.started = cx.now;
+        self.digest_sent_at = cx.now;
         let first = cx.rng.between(Duration::ZERO, self.config.compare);
         cx.set(Timer::Compare, first);
         self.flush(cx);

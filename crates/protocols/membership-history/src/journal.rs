@@ -109,7 +109,9 @@ pub(crate) fn record(entry: &Arc<Entry>) -> (Vec<u8>, Option<Vec<u8>>) {
 
 /// Decodes the persisted state. Returns the entries, the checkpoint, and the number of damaged records.
 pub(crate) fn restore(restored: &Restored) -> (Vec<Arc<Entry>>, Option<Checkpoint>, u64) {
-    let (mut entries, mut checkpoint, mut damaged) = (Vec::new(), None, 0);
+    let mut entries = Vec::new();
+    let mut checkpoint = None;
+    let mut damaged = 0;
     for (name, value) in restored.iter() {
         let mut value = Reader::new(value);
         if name == CHECKPOINT_KEY {

@@ -140,7 +140,8 @@ impl History {
     /// Sends an entry to the root and returns `true`, or gathers it if the local node is the root.
     fn send_up(&mut self, cx: &mut Context<'_, Self>, id: EntryId) -> bool {
         let Some(entry) = self.log.get(&id) else { return false };
-        let (push, lowest) = (&mut self.push, Supporters(cx.peers).next(PeerId::NONE));
+        let push = &mut self.push;
+        let lowest = Supporters(cx.peers).next(PeerId::NONE);
         if lowest.is_some() {
             push.settled_at = cx.now + GATHER_IDLE_TIME + PROPAGATION_TIME;
         }
@@ -178,7 +179,9 @@ impl History {
 
     fn send_down(&mut self, cx: &mut Context<'_, Self>, id: EntryId) {
         let Some(entry) = self.log.get(&id) else { return };
-        let (now, me, peers) = (cx.now, self.me, Supporters(cx.peers));
+        let now = cx.now;
+        let me = self.me;
+        let peers = Supporters(cx.peers);
         self.push.children.take_if(|(computed_at, _)| *computed_at != now);
         let (_, children) = self.push.children.get_or_insert_with(|| {
             (now, SpanningTree { peers: &peers, me, root: PeerId::NONE, fan_out: FAN_OUT }.edges().children)

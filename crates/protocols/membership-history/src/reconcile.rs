@@ -84,14 +84,17 @@ impl Response {
 
     fn split(&mut self, log: &EntryLog, from: Option<EntryId>, upto: EntryId, count: u32) {
         let per_range = count.div_ceil(FANOUT);
-        let (mut from, mut sum, mut left) = (from, Checksum::default(), count);
+        let mut from = from;
+        let mut sum = Checksum::default();
+        let mut left = count;
         for id in log.ids(from, upto) {
             sum = sum.with(&id);
             left -= 1;
             if sum.count == per_range || left == 0 {
                 let end = if left == 0 { upto } else { id };
                 self.push_range(from, end, RangeSummary::Sum(sum));
-                (from, sum) = (Some(end), Checksum::default());
+                from = Some(end);
+                sum = Checksum::default();
             }
         }
     }

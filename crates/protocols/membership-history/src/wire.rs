@@ -133,7 +133,8 @@ fn turn(input: &mut Reader<'_>) -> Result<Turn, Malformed> {
         _ => return Err(Malformed("a flag is 0 or 1")),
     };
     let mut budget = ItemBudget(Turn::MAX_PIECES);
-    let (mut ranges, mut from) = (Vec::new(), None);
+    let mut ranges = Vec::new();
+    let mut from = None;
     for _ in 0..budget.take(input)? {
         let range = range(input, &mut budget, from)?;
         from = Some(range.upto);
@@ -155,7 +156,8 @@ fn range(input: &mut Reader<'_>, budget: &mut ItemBudget, from: Option<EntryId>)
         }
         LIST => {
             let list = budget.ids(input)?;
-            let (first, last) = (list.first().copied(), list.last().copied());
+            let first = list.first().copied();
+            let last = list.last().copied();
             let within = first.is_none() || (from < first && last <= Some(upto));
             if !within || list.windows(2).any(|pair| pair[0] >= pair[1]) {
                 return Err(Malformed("a list out of order"));

@@ -92,8 +92,11 @@ impl<S: Set> Tree<S> {
     /// If `config` is invalid.
     pub fn new(me: PeerId, config: Arc<Config>, set: S) -> Result<Self, Invalid> {
         config.check()?;
-        let (naks, joined, counters) = (Naks::default(), Joined::default(), Counters::default());
-        let (streams, outbox) = (Vec::new(), VecDeque::new());
+        let naks = Naks::default();
+        let joined = Joined::default();
+        let counters = Counters::default();
+        let streams = Vec::new();
+        let outbox = VecDeque::new();
         Ok(Tree { config, me, set, life: 0, streams, outbox, pacing: false, ack_timer_set: false, naks, joined, counters })
     }
 
@@ -110,7 +113,8 @@ impl<S: Set> Tree<S> {
         let seq = stream.highest() + 1;
         stream.advance(seq, self.config.window);
         stream.put(seq, id);
-        (stream.hop, stream.dirty) = (0, true);
+        stream.hop = 0;
+        stream.dirty = true;
         self.forward(cx, key, seq, None);
         self.begin_sessions(cx);
         self.schedule_acks(cx);

@@ -79,7 +79,8 @@ impl<S: Set<Id: Hash>> Plumtree<S> {
     /// If `config` is invalid.
     pub fn new(config: Arc<Config>, set: S) -> Result<Self, Invalid> {
         config.check()?;
-        let (missing, counters) = (Missing::default(), Counters::default());
+        let missing = Missing::default();
+        let counters = Counters::default();
         Ok(Plumtree {
             config,
             set,

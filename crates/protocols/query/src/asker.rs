@@ -104,7 +104,8 @@ impl Asker {
     }
 
     pub(crate) fn on_timer(&mut self, cx: &mut Context<'_, Queries>, counters: &mut Counters) {
-        let (now, wall) = (cx.now, cx.wall);
+        let now = cx.now;
+        let wall = cx.wall;
         for handled in 1..=BATCH_SIZE {
             let Some(id) = self.schedule.take_due(now) else { break };
             if self.queries.get_mut(&id.1).is_some_and(|active| active.held.remove(&id.0)) {
@@ -120,7 +121,8 @@ impl Asker {
     }
 
     pub(crate) fn on_hello(&mut self, cx: &mut Context<'_, Queries>, counters: &mut Counters, member: PeerId, hello: Hello) {
-        let (now, wall) = (cx.now, cx.wall);
+        let now = cx.now;
+        let wall = cx.wall;
         let probing = self.probing(member);
         for id in &probing {
             self.update(cx, counters, *id, |turn| turn.on_hello(now, wall, hello));
@@ -339,7 +341,8 @@ impl Asker {
                 let (earlier_attempts, deadline, due) = turn.send_cancel();
                 (Transfer::Cancel(member, ltime), Direct::Cancel { id, deadline }, earlier_attempts, due)
             } else {
-                let (query, earlier_attempts) = (&self.queries[&ltime].query, turn.attempts);
+                let query = &self.queries[&ltime].query;
+                let earlier_attempts = turn.attempts;
                 let ((session, deadline), due) = turn.send();
                 let request =
                     Request { id, from: self.name.clone(), name: query.name.clone(), payload: query.payload.clone(), deadline };

@@ -171,7 +171,8 @@ impl Wire for Direct {
     }
 
     fn decode(input: &mut Reader<'_>) -> Result<Direct, Malformed> {
-        let (kind, id) = (input.u8()?, QueryId::decode(input)?);
+        let kind = input.u8()?;
+        let id = QueryId::decode(input)?;
         let outcome = match kind {
             REQUEST => {
                 return Ok(Direct::Request {

@@ -47,7 +47,8 @@ impl Responder {
         round_trip_ms: u16,
     ) -> bool {
         self.remembered.expire(cx.now);
-        let (id, deadline) = (request.id, request.deadline.monotonic);
+        let id = request.id;
+        let deadline = request.deadline.monotonic;
         let is_remembered = self.remembered.contains(id, deadline) && !mutant("answered queries are forgotten");
         if is_remembered || self.pending.contains_key(&id) {
             counters.duplicates += 1;

@@ -75,7 +75,8 @@ impl<Id> Hot<Id> {
         if config.stop.needs_feedback() && self.unanswered >= MAX_UNANSWERED_CYCLES * config.contacts {
             return false;
         }
-        let (contacted, useful) = (std::mem::take(&mut self.contacted), std::mem::take(&mut self.useful));
+        let contacted = std::mem::take(&mut self.contacted);
+        let useful = std::mem::take(&mut self.useful);
         match config.stop {
             Stop::Counter { k, .. } => {
                 if useful && config.reset {

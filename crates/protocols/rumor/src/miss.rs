@@ -38,7 +38,8 @@ impl Config {
 
 /// Evaluates the sum in [`Config::for_miss`] to within a thousandth of `miss`. Its terms decrease from both ends.
 fn bound(n: f64, loss: f64, k: u32, miss: f64) -> f64 {
-    let (k, q) = (f64::from(k), (1.0 - loss) / (n - 1.0));
+    let k = f64::from(k);
+    let q = (1.0 - loss) / (n - 1.0);
     let term = |j: f64| {
         let sets = libm::lgamma(n - 1.0) - libm::lgamma(j) - libm::lgamma(n - j);
         let unhit = k * (n - j) * libm::log1p(-j * q);
@@ -47,14 +48,18 @@ fn bound(n: f64, loss: f64, k: u32, miss: f64) -> f64 {
         libm::exp(sets + unhit + lead)
     };
     let least = miss / n / 1000.0;
-    let (mut low, mut high, mut sum) = (1.0, n - 1.0, 0.0);
+    let mut low = 1.0;
+    let mut high = n - 1.0;
+    let mut sum = 0.0;
     while low <= high && sum <= miss {
-        let (a, b) = (term(low), if low < high { term(high) } else { 0.0 });
+        let a = term(low);
+        let b = if low < high { term(high) } else { 0.0 };
         sum += a + b;
         if a < least && b < least {
             break;
         }
-        (low, high) = (low + 1.0, high - 1.0);
+        low = low + 1.0;
+        high = high - 1.0;
     }
     sum
 }

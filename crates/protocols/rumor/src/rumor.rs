@@ -87,7 +87,8 @@ impl<S: Set> Rumor<S> {
     pub fn new(config: Arc<Config>, set: S) -> Result<Self, Invalid> {
         config.check()?;
         let calls = config.connections.map(|_| Box::default());
-        let (hot, counters) = (SmallVec::new(), Counters::default());
+        let hot = SmallVec::new();
+        let counters = Counters::default();
         Ok(Rumor { config, set, hot, cycle: 0, credit: MAX_CREDIT, ticking: false, calls, counters })
     }
 
@@ -164,7 +165,8 @@ impl<S: Set> Rumor<S> {
 
     /// Applies the outcome of the last cycle's contacts, then starts the contacts of the new cycle.
     fn on_cycle(&mut self, cx: Cx<'_, '_, S>) {
-        let (config, mut removed) = (&self.config, 0);
+        let config = &self.config;
+        let mut removed = 0;
         self.hot.retain_mut(|hot| {
             let stays_hot = removed == MAX_RUMORS_PER_CYCLE || hot.stays_hot(config, cx.peers);
             if !stays_hot {
@@ -189,7 +191,8 @@ impl<S: Set> Rumor<S> {
     fn flood(&mut self, cx: Cx<'_, '_, S>) {
         let Exchange::PushThenPull { copies, hops } = self.config.exchange else { return };
         for hot in self.hot.iter_mut().filter(|hot| hot.hop < hops).take(MAX_RUMORS_PER_CYCLE / copies as usize) {
-            let (next, mut to) = (hot.hop + 1, Vec::new());
+            let next = hot.hop + 1;
+            let mut to = Vec::new();
             hot.hop = u8::MAX;
             cx.pick(copies, &|_| false, &mut to);
             for (peer, item) in to.into_iter().filter_map(|peer| Some((peer, self.set.get(hot.id)?))) {
@@ -215,7 +218,8 @@ impl<S: Set> Rumor<S> {
         let linked = self.hot.first().filter(|_| self.config.stop == Stop::Linked);
         let has_rumor = |peer| linked.is_some_and(|hot| hot.is_held_by(peer));
         let skip = |peer| has_rumor(peer) || self.called().iter().any(|call| call.0 == peer);
-        let (mut out, mut many) = (SmallVec::new(), Vec::new());
+        let mut out = SmallVec::new();
+        let mut many = Vec::new();
         if contacts == 1 {
             if let Some(peer) = cx.pick_one(&skip) {
                 out.push(peer);
@@ -294,7 +298,8 @@ impl<S: Set> Rumor<S> {
             cx.notify(Event::News { item, via: from.peer, hop });
             self.make_hot(cx, id, hop);
         }
-        let (cycle, stop) = (self.cycle, self.config.stop);
+        let cycle = self.cycle;
+        let stop = self.config.stop;
         let hot = self.hot_mut(id);
         let is_new = first || hot.as_ref().is_some_and(|hot| hot.since == cycle);
         if let (Some(hot), Some(peer)) = (hot, from.peer) {
@@ -314,7 +319,8 @@ impl<S: Set> Rumor<S> {
             hot.add_holder(peer, stop, cx.peers);
         }
         if is_new {
-            (hot.contacted, hot.useful) = (true, true);
+            hot.contacted = true;
+            hot.useful = true;
         } else if count_contact(stop, hot, cx) {
             self.remove_hot(cx, id);
         }
@@ -337,7 +343,8 @@ impl<S: Set> Rumor<S> {
 
     fn compare(&mut self, id: S::Id, theirs: u32) {
         if let Some(hot) = self.hot_mut(id) {
-            (hot.contacted, hot.unanswered) = (hot.contacted || hot.counter <= theirs, 0);
+            hot.contacted = hot.contacted || hot.counter <= theirs;
+            hot.unanswered = 0;
         }
     }
 
@@ -345,7 +352,9 @@ impl<S: Set> Rumor<S> {
         // The hop count is not kept once a rumor is no longer hot.
         let mut hop = u8::MAX;
         if let Some(hot) = self.hot_mut(id) {
-            (hot.contacted, hot.useful, hot.unanswered) = (true, true, 0);
+            hot.contacted = true;
+            hot.useful = true;
+            hot.unanswered = 0;
             hop = hot.hop.saturating_add(1);
         }
         if let Some(item) = self.set.get(id) {

@@ -153,7 +153,8 @@ impl Swim {
 
     fn schedule_admission(&mut self, cx: &mut Context<'_, Self>) {
         let Some(first) = self.active.admission.waiting.first() else { return };
-        let (waited, queued) = (cx.now.since(first.since), self.active.admission.waiting.len() as u32);
+        let waited = cx.now.since(first.since);
+        let queued = self.active.admission.waiting.len() as u32;
         let is_dense = queued >= DENSE_BURST_SIZE && waited <= DENSE_BURST_GAP * queued;
         let idle_time = if is_dense { DENSE_BURST_IDLE_TIME } else { BURST_IDLE_TIME };
         cx.set(Timer::Admission, idle_time.min(MAX_QUEUE_DELAY.saturating_sub(waited)));
@@ -273,7 +274,8 @@ impl Swim {
 
     /// Sends the checks that are due. If the holder of a name has answered none of them, the claimant may take the name.
     pub(crate) fn check_claims(&mut self, cx: &mut Context<'_, Self>) {
-        let (now, mut next) = (cx.now, None);
+        let now = cx.now;
+        let mut next = None;
         let mut claims = std::mem::take(&mut self.active.admission.claims);
         for claim in claims.iter_mut().filter(|c| !c.released) {
             if claim.next_check <= now {

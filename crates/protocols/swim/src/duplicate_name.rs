@@ -48,7 +48,9 @@ impl Swim {
         }
         let alternates = from.path == sender.previous && cx.now.since(sender.switched) <= SWITCH_WINDOW;
         sender.switches = if alternates { sender.switches + 1 } else { 0 };
-        (sender.previous, sender.current, sender.switched) = (sender.current, from.path, cx.now);
+        sender.previous = sender.current;
+        sender.current = from.path;
+        sender.switched = cx.now;
         if let Some(member) = members.get(peer).filter(|_| sender.switches >= MIN_SWITCHES) {
             sender.switches = 0;
             cx.report(peer, "identity check", "two running nodes use this name");

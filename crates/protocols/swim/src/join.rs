@@ -455,7 +455,9 @@ impl Swim {
     fn complete_join(&mut self, cx: &mut Context<'_, Self>, contact: PeerId) {
         self.cancel_round(cx);
         let join = &mut self.active.join;
-        (join.failures, join.backing_off, join.joined) = (0, false, true);
+        join.failures = 0;
+        join.backing_off = false;
+        join.joined = true;
         join.unvisited = join.contacts().filter(|other| *other != contact).collect();
         cx.notify(Event::Joined { contact });
         self.flush(cx);

@@ -40,7 +40,8 @@ impl Swim {
             return;
         }
         self.stop(cx, true);
-        let (peer, clock) = (self.id(), self.active.clock.tick());
+        let peer = self.id();
+        let clock = self.active.clock.tick();
         self.members.update(peer, |m| m.intent = clock);
         self.cancel_broadcast(peer);
         self.tell_fellow_leavers(cx);

@@ -388,7 +388,8 @@ impl Protocol for Swim {
     type Event = Event;
 
     fn on_start(&mut self, cx: &mut Context<'_, Self>) {
-        let (me, record) = (self.id(), self.me().record.clone());
+        let me = self.id();
+        let record = self.me().record.clone();
         // A member of a shared view has `since` zero. Skip the update at time zero, so that no override is allocated.
         if self.me().since != cx.now {
             self.members.update(me, |m| m.since = cx.now);

@@ -114,7 +114,8 @@ impl Swim {
         if (1..=self.last_seq().wrapping_sub(before)).contains(&seq.wrapping_sub(before)) {
             let isolation = &mut self.active.isolation;
             // Other input with the same timestamp may also have been buffered.
-            (isolation.fresh_from, isolation.backlog) = (isolation.fresh_from.min(now + Duration::from_micros(1)), None);
+            isolation.fresh_from = isolation.fresh_from.min(now + Duration::from_micros(1));
+            isolation.backlog = None;
         }
     }
 

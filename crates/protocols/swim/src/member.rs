@@ -181,7 +181,8 @@ impl Member {
     }
 
     pub(crate) fn set_rtt(&mut self, sent: Time, now: Time) {
-        (self.rtt_micros, self.rtt_measured) = (u32::try_from(now.since(sent).as_micros()).unwrap_or(NO_RTT), now);
+        self.rtt_micros = u32::try_from(now.since(sent).as_micros()).unwrap_or(NO_RTT);
+        self.rtt_measured = now;
     }
 
     pub(crate) fn clear_rtt(&mut self) {

@@ -72,7 +72,8 @@ impl Members {
     }
 
     fn overrides_mut(&mut self) -> &mut Overrides {
-        let (base, index) = (&self.base, self.my_index);
+        let base = &self.base;
+        let index = self.my_index;
         self.overrides
             .get_or_insert_with(|| Box::new(Overrides::new(base.members[index as usize].clone(), base.digest, vec![index])))
     }
@@ -161,7 +162,8 @@ impl Members {
             return overrides.live[(i - visible) as usize];
         }
         // Binary search for the index with `i` visible entries before it. `hidden[k] - k` visible entries precede `hidden[k]`.
-        let (mut low, mut high) = (0, overrides.hidden.len());
+        let mut low = 0;
+        let mut high = overrides.hidden.len();
         while low < high {
             let k = (low + high) / 2;
             if overrides.hidden[k] - k as u32 <= i { low = k + 1 } else { high = k }

@@ -109,7 +109,8 @@ impl Swim {
 
     /// Returns the current probe timeout. Far peers raise it to at most three quarters of a period.
     pub(crate) fn probe_timeout(&self) -> Duration {
-        let (paced, far) = (self.paced(self.config.probe_timeout), self.active.pacing.far.0);
+        let paced = self.paced(self.config.probe_timeout);
+        let far = self.active.pacing.far.0;
         if far.is_zero() { paced } else { paced.max((far * 3 / 2).min(self.config.probe_every * 3 / 4)) }
     }
 
@@ -173,7 +174,8 @@ impl Swim {
         if pacing.sampled.0 != peer || pacing.sampled.1 <= sent {
             pacing.samples[1] = pacing.samples[0];
         }
-        (pacing.samples[0], pacing.sampled) = (sample, (peer, cx.now));
+        pacing.samples[0] = sample;
+        pacing.sampled = (peer, cx.now);
         let before = pacing.slowdown;
         self.update_slowdown(cx);
         // The delay may already be over, as when several peers were paused. Measure again now instead of a long period later.
@@ -256,7 +258,8 @@ impl Swim {
 /// Counts an occurrence, in a new window if the last one has ended, and returns the count.
 fn count_in_window((until, count): &mut (Time, u32), now: Time, window: Duration) -> u32 {
     if now >= *until {
-        (*until, *count) = (now + window, 0);
+        *until = now + window;
+        *count = 0;
     }
     *count += 1;
     *count

@@ -64,7 +64,8 @@ impl Swim {
     /// The node starts above the stored incarnation and rejoins through the stored members.
     pub fn with_persistence(mut self, restored: &Restored) -> Swim {
         let mut persistence = Persistence::default();
-        let (mut incarnation, mut unreadable) = (None, 0);
+        let mut incarnation = None;
+        let mut unreadable = 0;
         for (key, value) in restored.iter() {
             if key == LOCAL_KEY {
                 match decode_local(value) {
@@ -216,7 +217,8 @@ impl Swim {
         let Some((_, before)) = persistence.in_flight.take_if(|in_flight| in_flight.0 == receipt) else { return };
         persistence.is_failing = outcome.is_err();
         if outcome.is_err() {
-            (persistence.persisted, persistence.last_view) = (before, None);
+            persistence.persisted = before;
+            persistence.last_view = None;
             self.active.counters.unsaved += 1;
         }
     }

@@ -118,12 +118,15 @@ impl Swim {
         let Some(watch) = self.active.get_mut().map(|active| &mut active.port_watch) else { return };
         match (&mut watch.state, event) {
             (State::Verifying(stream) | State::Checking { stream, .. }, StreamEvent::Opened) if *stream == id => {
-                (watch.state, watch.verify_at) = (State::Open, cx.now + self.config.probe_every * VERIFY_PERIODS);
+                watch.state = State::Open;
+                watch.verify_at = cx.now + self.config.probe_every * VERIFY_PERIODS;
             }
             (State::Verifying(stream), StreamEvent::Closed(_)) if *stream == id => watch.state = State::Unknown,
             (State::Checking { stream, incarnation }, StreamEvent::Closed(why)) if *stream == id => {
-                let (incarnation, target) = (*incarnation, watch.target.as_ref().map(|record| record.id()));
-                (watch.state, watch.verify_at) = (State::Unknown, cx.now);
+                let incarnation = *incarnation;
+                let target = watch.target.as_ref().map(|record| record.id());
+                watch.state = State::Unknown;
+                watch.verify_at = cx.now;
                 if let Some(peer) = target.filter(|peer| why == CloseReason::Refused && self.may_confirm(*peer, incarnation)) {
                     self.begin_confirmation(cx, peer, incarnation);
                 }

@@ -183,7 +183,8 @@ impl Swim {
             return;
         };
         let seq = self.next_seq();
-        let (began, began_fraction) = (millis(cx.now), (cx.now.0 % 1000 / FRACTION_MICROS) as u8);
+        let began = millis(cx.now);
+        let began_fraction = (cx.now.0 % 1000 / FRACTION_MICROS) as u8;
         self.probe.current = Some(ActiveProbe { target, seq, began, began_fraction, is_catch_up, indirect: None });
         self.probes += 1;
         self.send_ping(cx, target, seq);
@@ -216,7 +217,8 @@ impl Swim {
         if slots == 0 {
             return None;
         }
-        let (shared, last) = (self.config.order == Order::Shared, self.probe.period);
+        let shared = self.config.order == Order::Shared;
+        let last = self.probe.period;
         let (period, order_key) = if shared { (self.period(cx.wall), 0) } else { (last + 1, self.id().0) };
         // Catch up on periods missed because poor health lengthened them; otherwise their targets would wait a whole cycle.
         // Also advance if the clock has stopped or was set back slightly, so that the same member is not probed repeatedly.
@@ -243,7 +245,9 @@ impl Swim {
     /// is memberlist's fallback for hosts that lose only datagrams.
     pub(crate) fn ask_helpers(&mut self, cx: &mut Context<'_, Self>) {
         let Some(current) = &self.probe.current else { return };
-        let (target, first_seq, began) = (current.target, current.seq, current.began(cx.now));
+        let target = current.target;
+        let first_seq = current.seq;
+        let began = current.began(cx.now);
         // Unlike in memberlist, the direct ping is repeated alongside the indirect ones. Packet loss is the likeliest cause of a
         // timeout, and a suspicion costs every node about as much as a ping costs two.
         let repeats_ping = self.native();
@@ -404,8 +408,10 @@ impl Swim {
             return cx.reply(relay.requester, answer);
         }
         if let Some(current) = self.probe.current.as_ref().filter(|current| current.is_answered_by(seq)) {
-            let (target, is_catch_up, began, is_prompt) =
-                (current.target, current.is_catch_up, current.began(cx.now), current.indirect.is_none());
+            let target = current.target;
+            let is_catch_up = current.is_catch_up;
+            let began = current.began(cx.now);
+            let is_prompt = current.indirect.is_none();
             if is_prompt {
                 self.members.set_rtt(target, current.began_precisely(cx.now), cx.now);
             }

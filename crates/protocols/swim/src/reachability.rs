@@ -56,7 +56,8 @@ impl Reachability {
     }
 
     pub(crate) fn on_datagram_ping(&mut self) {
-        (self.accusations, self.acks) = (0, 0);
+        self.accusations = 0;
+        self.acks = 0;
     }
 
     pub(crate) fn on_datagram_ack(&mut self) {

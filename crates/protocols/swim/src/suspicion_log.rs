@@ -112,7 +112,9 @@ impl SuspicionLog {
         if self.0.len() == MAX_RECORDS {
             self.0.pop_front();
         }
-        let (accusers, probe, end) = (Vec::new(), Vec::new(), None);
+        let accusers = Vec::new();
+        let probe = Vec::new();
+        let end = None;
         let record = SuspicionRecord { peer, incarnation, since: now, from, accusers, health, probe, end };
         self.0.push_back(Entry { record, accepted: None });
     }
@@ -127,7 +129,8 @@ impl SuspicionLog {
     /// Attaches the steps of a failed local probe, and the local health score before it, unless the record already has a probe.
     pub(crate) fn probed(&mut self, peer: PeerId, probe: Vec<ProbeStep>, health: u8) {
         if let Some(record) = self.get_mut(peer).filter(|record| record.probe.is_empty()) {
-            (record.probe, record.health) = (probe, health);
+            record.probe = probe;
+            record.health = health;
         }
     }
 

@@ -240,7 +240,8 @@ impl Swim {
             self.members.iter().filter(|m| wanted.binary_search(&short_fingerprint(m)).is_ok() && self.may_sync(m, now));
         let ids: Vec<PeerId> = members.map(Member::id).collect();
         let initiated = self.active.sync.initiated == Some(stream);
-        let (digest, clock) = (self.members.digest(), self.active.clock.now());
+        let digest = self.members.digest();
+        let clock = self.active.clock.now();
         let Some(session) = self.active.sync.session(stream) else { return };
         if session.out.len() < MAX_QUEUED_MESSAGES {
             session.out.extend(ids.into_iter().map(Outgoing::Member));

@@ -67,7 +67,9 @@ impl Swim {
             }
             return self.correct_stale_update(cx, from, peer, incarnation);
         }
-        let (was, since, changed) = (held.status, held.since, held.record.digest() != record.digest());
+        let was = held.status;
+        let since = held.since;
+        let changed = held.record.digest() != record.digest();
         let replaced = held.record.session() != record.session();
         let new = record.clone();
         self.members.update(peer, |m| {
@@ -138,7 +140,8 @@ impl Swim {
 
     /// Returns the `Left` or `Dead` update for a member that is no longer live.
     pub(crate) fn tombstone(&self, member: &Member) -> Update {
-        let (peer, incarnation) = (member.id(), member.incarnation);
+        let peer = member.id();
+        let incarnation = member.incarnation;
         match member.status {
             Status::Left => Update::Left { peer, incarnation, clock: member.intent, prune: member.pruned },
             _ => Update::Dead { peer, incarnation, by: self.id() },
@@ -311,7 +314,8 @@ impl Swim {
 
     /// Logs an accusation of the local node, and its refutation.
     fn log_own_accusation(&mut self, cx: &Context<'_, Self>, from: Origin, update: &Update, incarnation: u64) {
-        let (me, health) = (self.id(), self.health.score());
+        let me = self.id();
+        let health = self.health.score();
         let log = &mut self.active.suspicions.log;
         log.open(me, incarnation, cx.now, from.peer, health);
         match update {

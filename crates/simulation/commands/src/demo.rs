@@ -86,7 +86,8 @@ async fn serve_headless(stage: Stage, first: SceneResult, options: &DemoOptions,
     let (_server, at) = server::serve(at, state).await?;
     format.print(&json!({ "page": format!("http://{at}/") }), || println!("page http://{at}/"));
     print(&first, format).await;
-    let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut terminate = signal(SignalKind::terminate())?;
     let tour = if options.play { Tour::Skipped } else { Tour::Immediate };
     let player = Player::new(stage, async |played: &SceneResult| print(played, format).await);
     tokio::select! {

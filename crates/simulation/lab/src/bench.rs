@@ -55,7 +55,8 @@ pub struct Options {
 impl Default for Options {
     fn default() -> Self {
         let config = CoreConfig::default();
-        let (loss_ppm, udp_loss_ppm) = (0, 0);
+        let loss_ppm = 0;
+        let udp_loss_ppm = 0;
         Options { nodes: 64, trials: 1, seed: 1, loss_ppm, udp_loss_ppm, sealed: false, threads: 1, config, state: None }
     }
 }

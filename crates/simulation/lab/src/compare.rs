@@ -124,7 +124,9 @@ impl Comparison {
     }
 
     fn sample(&mut self) {
-        let (n, crashed, survivors) = (self.options.nodes, self.crashed, self.survivors());
+        let n = self.options.nodes;
+        let crashed = self.crashed;
+        let survivors = self.survivors();
         let alive = |target: u32| !crashed || target < survivors;
         for emitted in self.world.take_events() {
             let FullEvent::Core(Event::Member { peer, change }) = emitted.event else { continue };
@@ -151,7 +153,8 @@ impl Comparison {
 
 /// Starts and joins all nodes, waits for membership to converge, and runs the warm-up.
 fn form(world: &mut World<Full>, seed: u64) -> Option<()> {
-    let (n, mut rng) = (world.len(), Rng::seeded(seed));
+    let n = world.len();
+    let mut rng = Rng::seeded(seed);
     for i in 0..n {
         world.start(i);
         world.run(rng.between(Duration::ZERO, Duration::from_secs(2) / n));
@@ -186,7 +189,8 @@ pub fn run(options: Options) -> Option<Compared> {
     let mut world = with_state(nodes, seed, links, CoreConfig::default(), Arc::new(config));
     form(&mut world, seed)?;
     let before = world.total_traffic().bytes();
-    let (swim, phi) = (Detections::new(nodes), Detections::new(nodes));
+    let swim = Detections::new(nodes);
+    let phi = Detections::new(nodes);
     let mut comparison = Comparison { world, options, threshold, crashed: false, swim, phi };
     comparison.run_for(IDLE_TIME);
     let both = rate(&comparison.world, before);

@@ -81,7 +81,8 @@ pub const SPAN: u32 = 60;
 pub fn rate(n: u32, seed: u64) -> Option<f64> {
     let push_costs_more = |rate: f64| load(&PUSH, n, rate, SPAN, seed).messages > load(&PULL, n, rate, SPAN, seed).messages;
     let high = std::iter::successors(Some(1.0 / 16.0), |rate| Some(2.0 * rate)).take(9).find(|rate| push_costs_more(*rate))?;
-    let (mut low, mut high) = (high / 2.0, high);
+    let mut low = high / 2.0;
+    let mut high = high;
     for _ in 0..5 {
         let middle = (low + high) / 2.0;
         if push_costs_more(middle) { high = middle } else { low = middle }

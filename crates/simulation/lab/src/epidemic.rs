@@ -92,7 +92,9 @@ impl<O: Overlay> Epidemic<O> {
     pub fn step(&mut self) {
         self.cycles.step();
         let now = self.cycles.cycle();
-        let (mut informed, mut infective, mut useful) = (0, 0, 0);
+        let mut informed = 0;
+        let mut infective = 0;
+        let mut useful = 0;
         for rumor in self.cycles.protocols() {
             informed += u64::from(rumor.set().has(()));
             infective += u64::from(!rumor.is_quiet());
@@ -103,7 +105,9 @@ impl<O: Overlay> Epidemic<O> {
         if informed > self.informed {
             self.last = now;
         }
-        (self.informed, self.infective, self.useful) = (informed, infective, useful);
+        self.informed = informed;
+        self.infective = infective;
+        self.useful = useful;
     }
 
     /// Runs until no node is infective.

@@ -180,7 +180,8 @@ fn watch<S: Subject>(
     cycles.command(experiment.origin(), |protocol, cx| subject.begin(protocol, cx));
     cycles.set_loss(experiment.loss_ppm);
     cycles.shuffle();
-    let (mut outcome, mut totals) = (Outcome::default(), TrafficTotals::default());
+    let mut outcome = Outcome::default();
+    let mut totals = TrafficTotals::default();
     for node in population.crashed(0) {
         cycles.set_up(node, false);
     }
@@ -196,7 +197,8 @@ fn watch<S: Subject>(
             outcome.last = cycle as f64;
         }
         informed = now_informed;
-        let (crashed, replaced) = (population.crashed(cycle), population.apply_churn(cycle));
+        let crashed = population.crashed(cycle);
+        let replaced = population.apply_churn(cycle);
         crashed.iter().for_each(|node| cycles.set_up(*node, false));
         for (leaves, joins) in &replaced {
             cycles.set_up(*leaves, false);

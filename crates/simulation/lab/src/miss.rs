@@ -58,7 +58,8 @@ pub fn prove(nodes: u32, loss_ppm: u32, miss: f64, runs: u64, runner: &Runner<'_
     let missed = results.iter().map(|(missed, _)| missed).sum();
     let traffic = results.iter().map(|(_, traffic)| traffic / runs as f64).sum();
     let trials = runs as f64 * f64::from(nodes - 1);
-    let (seen, at_most) = (missed as f64 / trials, poisson_upper_limit(missed) / trials);
+    let seen = missed as f64 / trials;
+    let at_most = poisson_upper_limit(missed) / trials;
     Ok(Proof { nodes, loss_ppm, miss, k, runs, missed, seen, at_most, traffic })
 }
 
@@ -68,7 +69,8 @@ pub fn poisson_upper_limit(seen: u64) -> f64 {
         let log = |i: u64| i as f64 * libm::log(mean) - mean - libm::lgamma(i as f64 + 1.0);
         (0..=seen).map(|i| libm::exp(log(i))).sum::<f64>()
     };
-    let (mut low, mut high) = (seen as f64, seen as f64 + 10.0 + 5.0 * libm::sqrt(seen as f64));
+    let mut low = seen as f64;
+    let mut high = seen as f64 + 10.0 + 5.0 * libm::sqrt(seen as f64);
     for _ in 0..50 {
         let middle = (low + high) / 2.0;
         if cdf(middle) > SIGNIFICANCE {

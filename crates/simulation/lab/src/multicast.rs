@@ -137,7 +137,8 @@ impl<P: Node> Cluster<P> {
             self.solo.run(poll_interval);
             let delivered = self.solo.protocols().filter(|node| node.items().has(self.item)).count() as u64;
             if delivered > self.delivered {
-                (self.delivered, self.last) = (delivered, polled_at);
+                self.delivered = delivered;
+                self.last = polled_at;
             }
             if self.missed() == 0 {
                 return;

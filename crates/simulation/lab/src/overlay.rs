@@ -83,7 +83,9 @@ pub struct Setup {
 impl Setup {
     /// Returns the default setup: ten cycles to settle, no failures, 0.5 ms links, and 100 items from random senders.
     pub fn new(protocol: Protocol, nodes: u32) -> Setup {
-        let (items, one_sender, latency_us) = (100, false, [500, 500]);
+        let items = 100;
+        let one_sender = false;
+        let latency_us = [500, 500];
         Setup { protocol, nodes, settle: 10, fail_ppm: 0, items, one_sender, latency_us, loss_ppm: 0, seed: 1 }
     }
 
@@ -167,7 +169,8 @@ pub fn run(setup: &Setup) -> Outcome {
             simulate(setup, |record| (view(record), Flood::new(FANOUT, Some(ack_timeout))))
         }
         Protocol::Plumtree { passive } => {
-            let (view, config) = (view_factory(setup, passive), Arc::new(bruit_plumtree::Config::within(setup.broadcast_time())));
+            let view = view_factory(setup, passive);
+            let config = Arc::new(bruit_plumtree::Config::within(setup.broadcast_time()));
             simulate(setup, |record| (view(record), tree(&config)))
         }
         Protocol::Cyclon => simulate(setup, |record| (Cyclon::new(record.id(), CYCLE), Flood::new(FANOUT, None))),
@@ -223,7 +226,8 @@ fn build<V: View, S: Broadcast>(
     };
     let nodes = records.into_iter().map(node).collect();
     let mut solo = Solo::sharded(setup.seed, setup.links(), roster.clone(), shards, nodes);
-    let (mut rng, mut joined) = (Rng::named(setup.seed, PeerId::NONE, "contacts"), 1);
+    let mut rng = Rng::named(setup.seed, PeerId::NONE, "contacts");
+    let mut joined = 1;
     while joined < setup.nodes {
         let next = (joined + 1 + joined / JOIN_BATCH_DIVISOR).min(setup.nodes);
         for i in joined..next {
@@ -262,7 +266,8 @@ fn simulate<V: View, S: Broadcast>(setup: &Setup, make: impl Fn(Arc<Record>) -> 
         let each = up.iter().map(|i| solo.protocol(*i).broadcast.sent());
         each.fold((0, 0), |sum, sent| (sum.0 + sent.items, sum.1 + sent.control))
     };
-    let (mut from, mut before) = (up[rng.below(up.len() as u32) as usize], (0, 0));
+    let mut from = up[rng.below(up.len() as u32) as usize];
+    let mut before = (0, 0);
     for item in 1..=setup.items {
         if item == setup.items / 2 + 1 {
             before = sent(&solo);
@@ -281,7 +286,8 @@ fn simulate<V: View, S: Broadcast>(setup: &Setup, make: impl Fn(Arc<Record>) -> 
         let view = &solo.protocol(i).view;
         (0..view.len()).filter_map(|k| place(view.get(k))).collect::<Vec<u32>>()
     };
-    let (after, later) = (sent(&solo), f64::from(setup.items - setup.items / 2));
+    let after = sent(&solo);
+    let later = f64::from(setup.items - setup.items / 2);
     let item = |progress: &Progress| Item {
         reached: f64::from(progress.arrivals) / live,
         hops: progress.hops,
@@ -312,7 +318,8 @@ pub fn largest_component(up: &[u32], neighbours: impl Fn(u32) -> Vec<u32>) -> u3
     };
     for i in up {
         for other in neighbours(*i) {
-            let (a, b) = (find(&mut parent, *i), find(&mut parent, other));
+            let a = find(&mut parent, *i);
+            let b = find(&mut parent, other);
             parent.insert(a, b);
         }
     }

@@ -32,7 +32,8 @@ impl Search {
         self.remaining_runs -= 1;
         match verify(&case).violation {
             Some(found) if found.is_similar(&self.violation) => {
-                (self.case, self.violation) = (case, found);
+                self.case = case;
+                self.violation = found;
                 true
             }
             _ => false,

@@ -146,7 +146,8 @@ pub fn generate_ring(seed: u64) -> Case {
     for _ in 0..rng.below(2 * case.nodes) {
         extra.push(Entry { at_ms: rng.below(FAULT_PHASE_MS as u32).into(), act: Act::Step { node: rng.below(case.nodes) } });
     }
-    let (node, client) = (rng.below(case.nodes), rng.below(case.nodes));
+    let node = rng.below(case.nodes);
+    let client = rng.below(case.nodes);
     for at_ms in (0..4).map(|step| case.end_ms - WORKLOAD_TAIL_MS + 3_000 * step) {
         extra.push(Entry { at_ms, act: Act::Step { node } });
         extra.extend((0..8).map(|ms| Entry { at_ms: at_ms + ms / 2, act: Act::Request { node: client, key: rng.below(1_000) } }));
@@ -230,9 +231,14 @@ impl Generator {
     fn add_extra_link_faults(&mut self, links: &mut Links) {
         let rng = &mut self.extra_rng;
         let mut roll = || rng.below(6) == 0;
-        let (burst, delay, bandwidth, mtu) = (roll(), roll(), roll(), roll());
+        let burst = roll();
+        let delay = roll();
+        let bandwidth = roll();
+        let mtu = roll();
         if burst {
-            let (loss_ppm, length, every) = (200_000 + rng.below(800_001), 1 + rng.below(50), 50 + rng.below(1_000));
+            let loss_ppm = 200_000 + rng.below(800_001);
+            let length = 1 + rng.below(50);
+            let every = 50 + rng.below(1_000);
             links.burst = Some(Burst { loss_ppm, length, every });
         }
         if delay {
@@ -256,7 +262,8 @@ impl Generator {
         for _ in 0..1 + self.extra_rng.below(4) {
             let mut at = STARTUP_MS + u64::from(self.extra_rng.below((FAULT_PHASE_MS - STARTUP_MS - 60_000) as u32));
             for _ in 0..1 + self.extra_rng.below(self.nodes / 2) {
-                let (node, ms) = (self.extra_rng.below(self.nodes), u64::from(1 + self.extra_rng.below(10_000)));
+                let node = self.extra_rng.below(self.nodes);
+                let ms = u64::from(1 + self.extra_rng.below(10_000));
                 self.push(at, Act::Clog { node, ms });
                 at += u64::from(self.extra_rng.below(1_000));
             }
@@ -267,7 +274,8 @@ impl Generator {
     /// queue holds up to two seconds.
     fn bottlenecks(&mut self) {
         for _ in 0..1 + self.rng.below(3) {
-            let (at, span) = (self.between(0, FAULT_PHASE_MS - 1_000), self.log_uniform(5_000, 120_000));
+            let at = self.between(0, FAULT_PHASE_MS - 1_000);
+            let span = self.log_uniform(5_000, 120_000);
             let kbit = self.nodes << self.rng.below(6);
             let queue = (kbit * self.between(100, 2_000) as u32 / 8).max(4_096);
             self.push(at, Act::Bottleneck { link: Some(Bandwidth { kbit, queue }) });
@@ -285,7 +293,8 @@ impl Generator {
     /// Adds partitions that last from one second to two minutes. They isolate a single node, up to half, or up to all but one.
     fn partitions(&mut self) {
         for _ in 0..1 + self.rng.below(5) {
-            let (at, span) = (self.random_time(), self.log_uniform(1_000, 120_000));
+            let at = self.random_time();
+            let span = self.log_uniform(1_000, 120_000);
             let max = [1, self.nodes / 2, self.nodes - 1][self.rng.below(3) as usize];
             let side = self.random_nodes(max);
             self.push(at, Act::Cut { side });
@@ -296,8 +305,10 @@ impl Generator {
     /// Adds one-way partitions.
     fn one_way_partitions(&mut self) {
         for _ in 0..1 + self.rng.below(5) {
-            let (at, span) = (self.random_time(), self.log_uniform(1_000, 60_000));
-            let (from, to) = (self.random_nodes(3), self.random_nodes(self.nodes));
+            let at = self.random_time();
+            let span = self.log_uniform(1_000, 60_000);
+            let from = self.random_nodes(3);
+            let to = self.random_nodes(self.nodes);
             self.push(at, Act::OneWay { from, to });
             self.push(at + span, Act::Heal);
         }
@@ -307,11 +318,14 @@ impl Generator {
     /// port.
     fn crashes(&mut self) {
         for _ in 0..1 + self.rng.below(self.nodes) {
-            let (at, node, unplug) = (self.random_time(), self.node(), self.coin());
+            let at = self.random_time();
+            let node = self.node();
+            let unplug = self.coin();
             self.push(at, Act::Kill { node, unplug });
             if self.rng.below(4) > 0 {
                 let after = self.log_uniform(50, 120_000);
-                let (wipe, moved) = (self.rng.below(10) < 3, self.rng.below(10) < 2);
+                let wipe = self.rng.below(10) < 3;
+                let moved = self.rng.below(10) < 2;
                 self.push(at + after, Act::Start { node, wipe, moved });
             }
         }
@@ -320,7 +334,9 @@ impl Generator {
     /// Adds process pauses of up to a minute.
     fn pauses(&mut self) {
         for _ in 0..1 + self.rng.below(10) {
-            let (at, node, ms) = (self.random_time(), self.node(), self.log_uniform(10, 60_000));
+            let at = self.random_time();
+            let node = self.node();
+            let ms = self.log_uniform(10, 60_000);
             self.push(at, Act::Pause { node, ms });
         }
     }
@@ -329,7 +345,9 @@ impl Generator {
     /// that member when it resumes.
     fn long_pauses(&mut self) {
         for _ in 0..1 + self.rng.below(3) {
-            let (at, paused, node) = (self.random_time(), self.node(), self.node());
+            let at = self.random_time();
+            let paused = self.node();
+            let node = self.node();
             let ms = self.between(SHORT_TOMBSTONE_S * 1_000, 3 * SHORT_TOMBSTONE_S * 1_000);
             self.push(at, Act::Pause { node: paused, ms });
             let end = at + self.between(0, SHORT_TOMBSTONE_S * 500);
@@ -341,8 +359,10 @@ impl Generator {
     /// Pauses and resumes some nodes repeatedly (Lifeguard section V: blocked for 128 ms to 32.8 s, running for 1 ms to 16 s).
     fn repeated_pauses(&mut self) {
         for node in self.random_nodes(self.nodes / 4) {
-            let (mut at, end) = (self.random_time(), FAULT_PHASE_MS - 1_000);
-            let (blocked, free) = (self.log_uniform(128, 32_768), self.log_uniform(1, 16_384));
+            let mut at = self.random_time();
+            let end = FAULT_PHASE_MS - 1_000;
+            let blocked = self.log_uniform(128, 32_768);
+            let free = self.log_uniform(1, 16_384);
             for _ in 0..50 {
                 if at >= end {
                     break;
@@ -358,7 +378,8 @@ impl Generator {
     fn slow_processors(&mut self) {
         let max = [1, 10, 100][self.rng.below(3) as usize];
         for _ in 0..1 + self.rng.below(5) {
-            let (at, ms) = (self.random_time(), self.log_uniform(1_000, 120_000));
+            let at = self.random_time();
+            let ms = self.log_uniform(1_000, 120_000);
             for node in self.random_nodes(self.nodes / 4) {
                 let service_us = MAX_TIMELY_SERVICE_US * (1 + u64::from(self.rng.below(max)));
                 let queue = SOCKET_BUFFER << self.rng.below(4);
@@ -381,16 +402,19 @@ impl Generator {
     /// time.
     fn leaves(&mut self) {
         for _ in 0..1 + self.rng.below(self.nodes / 2) {
-            let (at, node) = (self.random_time(), self.node());
+            let at = self.random_time();
+            let node = self.node();
             self.push(at, Act::Leave { node });
             if self.coin() {
-                let (side, before, after) =
-                    (self.random_nodes(self.nodes / 2), self.between(0, 2_000), self.log_uniform(1_000, 30_000));
+                let side = self.random_nodes(self.nodes / 2);
+                let before = self.between(0, 2_000);
+                let after = self.log_uniform(1_000, 30_000);
                 self.push(at.saturating_sub(before), Act::Cut { side });
                 self.push(at + after, Act::Heal);
             }
             if self.rng.below(4) > 0 {
-                let (after, wipe) = (self.log_uniform(100, 120_000), self.rng.below(10) < 3);
+                let after = self.log_uniform(100, 120_000);
+                let wipe = self.rng.below(10) < 3;
                 self.push(at + after, Act::Start { node, wipe, moved: false });
             }
         }
@@ -398,7 +422,9 @@ impl Generator {
 
     fn tags(&mut self) {
         for _ in 0..1 + self.rng.below(2 * self.nodes) {
-            let (at, node, value) = (self.random_time(), self.node(), self.rng.below(1_000));
+            let at = self.random_time();
+            let node = self.node();
+            let value = self.rng.below(1_000);
             self.push(at, Act::Tag { node, value });
         }
     }
@@ -406,20 +432,24 @@ impl Generator {
     /// Changes the network conditions during the run.
     fn link_changes(&mut self) {
         for _ in 0..1 + self.rng.below(4) {
-            let (at, links) = (self.random_time(), self.links());
+            let at = self.random_time();
+            let links = self.links();
             self.push(at, Act::Links { links });
         }
     }
 
     /// Starts a process under a name that another node may be using.
     fn duplicate_name(&mut self) {
-        let (at, of) = (self.random_time(), self.node());
+        let at = self.random_time();
+        let of = self.node();
         self.push(at, Act::Claim { node: self.nodes, of });
     }
 
     fn events(&mut self, from: u64, to: u64) {
         for _ in 0..2 + self.rng.below(40) {
-            let (at, node, bytes) = (self.between(from, to), self.node(), self.rng.below(512));
+            let at = self.between(from, to);
+            let node = self.node();
+            let bytes = self.rng.below(512);
             self.push(at, Act::Event { node, bytes });
         }
     }
@@ -427,7 +457,9 @@ impl Generator {
     /// Adds continuous streams of a few hundred events each, which together can overflow the event window.
     fn streams(&mut self) {
         for _ in 0..1 + self.rng.below(3) {
-            let (node, bytes, every_ms) = (self.node(), self.rng.below(512), self.log_uniform(50, 1_000));
+            let node = self.node();
+            let bytes = self.rng.below(512);
+            let every_ms = self.log_uniform(50, 1_000);
             let count = 100 + u64::from(self.rng.below(400));
             let ms = (every_ms * count).min(120_000);
             let at = self.between(STARTUP_MS, FAULT_PHASE_MS + WORKLOAD_TAIL_MS - ms);
@@ -453,7 +485,8 @@ impl Generator {
             return;
         }
         for _ in 0..1 + rng.below(30) {
-            let (at, node) = (rng.below((FAULT_PHASE_MS + WORKLOAD_TAIL_MS) as u32).into(), rng.below(self.nodes));
+            let at = rng.below((FAULT_PHASE_MS + WORKLOAD_TAIL_MS) as u32).into();
+            let node = rng.below(self.nodes);
             self.push(at, Act::Sum { node, keep: false });
         }
         if rng.below(4) == 0 {
@@ -482,7 +515,8 @@ impl Generator {
             }
         }
         if self.coin() {
-            let (of, at) = (self.node(), random_time(self));
+            let of = self.node();
+            let at = random_time(self);
             self.push(at, Act::Claim { node: self.nodes, of });
         }
         self.events(FAULT_PHASE_MS + 5_000, FAULT_PHASE_MS + WORKLOAD_TAIL_MS);

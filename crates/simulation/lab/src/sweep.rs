@@ -156,7 +156,8 @@ impl Sweep {
     /// # Panics
     /// Panics if a run number is out of range.
     pub fn run(&self, runs: &[u64], threads: usize, mut on_row: impl FnMut(Row) -> bool) {
-        let (mut next, mut out_of_order) = (0, BTreeMap::new());
+        let mut next = 0;
+        let mut out_of_order = BTreeMap::new();
         let outcome = |k: u64| self.outcome(runs[k as usize]);
         runner::each(0..runs.len() as u64, threads, outcome, |k, outcome| {
             out_of_order.insert(k, *outcome);

@@ -92,9 +92,19 @@ impl<P: Protocol, O: Overlay> Cycles<P, O> {
         };
         let hosts: Vec<Host<P>> = (0..overlay.len()).map(host).collect();
         let (order, rng, stats) = (Vec::new(), Rng::named(seed, PeerId::NONE, "order"), MessageStats::default());
-        let (outbox, wave, links) = (Vec::new(), Vec::new(), Vec::new());
-        let (loss_ppm, split, size, hop_by_hop, sequential) = (0, None, None, false, false);
-        let (cycle, waves, last_nonempty_wave, tap, mid_send) = (0, 0, 0, None, None);
+        let outbox = Vec::new();
+        let wave = Vec::new();
+        let links = Vec::new();
+        let loss_ppm = 0;
+        let split = None;
+        let size = None;
+        let hop_by_hop = false;
+        let sequential = false;
+        let cycle = 0;
+        let waves = 0;
+        let last_nonempty_wave = 0;
+        let tap = None;
+        let mid_send = None;
         let mut cycles = Cycles {
             hosts,
             overlay,
@@ -185,7 +195,8 @@ impl<P: Protocol, O: Overlay> Cycles<P, O> {
     /// Replaces node `i` and returns the old protocol. The new node is up, has just started, and inherits the RNG.
     pub fn replace(&mut self, i: u32, protocol: P) -> P {
         let host = &mut self.hosts[i as usize];
-        (host.timers, host.up) = (Timers::default(), true);
+        host.timers = Timers::default();
+        host.up = true;
         let old = std::mem::replace(&mut host.protocol, protocol);
         if let Some(mid_send) = &mut self.mid_send {
             mid_send.replaced(i);
@@ -384,7 +395,8 @@ impl<P: Protocol, O: Overlay> Cycles<P, O> {
     }
 
     fn turn<R>(&mut self, i: u32, f: impl FnOnce(&mut P, &mut Context<'_, P>) -> R) -> R {
-        let (now, before) = (self.now(), self.outbox.len());
+        let now = self.now();
+        let before = self.outbox.len();
         let Host { protocol, rng, timers, up } = &mut self.hosts[i as usize];
         let ids = self.overlay.ids();
         let mut effects =

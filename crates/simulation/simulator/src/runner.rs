@@ -38,7 +38,8 @@ fn on_threads(
     std::thread::scope(|scope| {
         let (sender, receiver) = sync_channel(0);
         for _ in 0..threads.max(1) {
-            let (sender, next) = (sender.clone(), &next);
+            let sender = sender.clone();
+            let next = &next;
             let mut claimed = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed)).take_while(|n| *n < numbers.end);
             scope.spawn(move || claimed.all(|number| sender.send((number, run(number))).is_ok()));
         }

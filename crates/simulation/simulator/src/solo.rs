@@ -118,7 +118,8 @@ impl<P: Protocol, O: Overlay> Solo<P, O> {
 
     fn build(seed: u64, links: Links, overlay: O, index: Index, shards: u32, mut nodes: impl Iterator<Item = P>) -> Self {
         assert!(links.floor_us >= 100, "the minimum latency must be at least 100 µs, or buckets become too narrow");
-        let (n, width) = (overlay.len(), u64::from(links.floor_us.min(MAX_BUCKET_WIDTH)));
+        let n = overlay.len();
+        let width = u64::from(links.floor_us.min(MAX_BUCKET_WIDTH));
         let common = Common {
             seed: mix(seed),
             overlay,
@@ -132,7 +133,8 @@ impl<P: Protocol, O: Overlay> Solo<P, O> {
         };
         let size = n.div_ceil(shards).max(1);
         let shard = |k: u32| {
-            let (first, end) = ((k * size).min(n), (k * size + size).min(n));
+            let first = (k * size).min(n);
+            let end = (k * size + size).min(n);
             let mut hosts = Vec::with_capacity((end - first) as usize);
             for i in first..end {
                 let rng = Rng::named(seed, common.index.id(i), "root");
@@ -337,7 +339,8 @@ impl<P: Protocol, O: Overlay> Solo<P, O> {
         P::Event: Send,
         O: Sync,
     {
-        let (common, first) = (&self.common, self.now);
+        let common = &self.common;
+        let first = self.now;
         let buckets = span.as_micros() as u64 / common.width;
         let n = self.shards.len();
         let mut channels: Vec<_> = (0..n).map(|_| (Vec::new(), Vec::new())).collect();

@@ -259,7 +259,8 @@ where
         let mut rng = Rng::named(self.seed, PeerId(u64::from(i)), &format!("life {life}"));
         // Each process gets a random monotonic epoch, so that code that compares two nodes' times cannot work by accident.
         host.clock.restart(now, rng.below(u32::MAX).into());
-        let (address, group) = (self.shared.network.address(i), (self.shared.network.segments > 0).then_some(GROUP));
+        let address = self.shared.network.address(i);
+        let group = (self.shared.network.segments > 0).then_some(GROUP);
         let start = ProcessStart { node: i, life, seed: rng.bits(), address, group, disk: &host.disk };
         let node = (self.make)(start);
         self.shared.network.hosts[i as usize] = HostStatus::Up;
@@ -313,7 +314,8 @@ where
     /// Slows the CPU of host `i` for `span`: each datagram, stream segment or timer wake-up takes `service` to process. Inputs
     /// wait in the meantime, and the socket buffer drops datagrams beyond `queue`.
     pub fn slow(&mut self, i: u32, service: Duration, queue: u32, span: Duration) {
-        let (now, until) = (self.shared.now, self.edge_after(span));
+        let now = self.shared.now;
+        let until = self.edge_after(span);
         self.shared.log(|| format!("{i} takes {service:?} for each event, for {span:?}"));
         let host = &mut self.hosts[i as usize];
         host.slow = Some(Slow::new(host.slow, now, service.as_micros() as u64, queue as usize, until));

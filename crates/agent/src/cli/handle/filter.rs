@@ -86,7 +86,8 @@ impl FromStr for EventFilter {
                 ("query", name) => filter.queries.add(name),
                 ("*", "") => {
                     filter.members.extend(MemberEvent::ALL);
-                    (filter.users.all, filter.queries.all) = (true, true);
+                    filter.users.all = true;
+                    filter.queries.all = true;
                 }
                 _ => {
                     let event = MemberEvent::ALL.into_iter().find(|event| event.as_str() == term);

@@ -82,14 +82,16 @@ impl Reader {
             if !is_transient(&failure) {
                 return Err(failure);
             }
-            (self.last_summary, self.pending) = (None, None);
+            self.last_summary = None;
+            self.pending = None;
             sleep(RETRY_INTERVAL).await;
             stream = self.connect().await?;
         }
     }
 
     async fn follow(&mut self, mut stream: EventStream) -> Result<Infallible, Failure> {
-        let (mut poll, mut last_message) = (interval(POLL_INTERVAL), Instant::now());
+        let mut poll = interval(POLL_INTERVAL);
+        let mut last_message = Instant::now();
         poll.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
@@ -119,7 +121,8 @@ impl Reader {
 
     async fn on_record(&mut self, id: &str, activity: Activity) {
         let received_ms = activity.at_ms.as_ref().and_then(serde_json::Number::as_f64).unwrap_or_default() as u64;
-        let (record, missed) = (Record { id: id.into(), received_ms }, activity.missed.unwrap_or_default());
+        let record = Record { id: id.into(), received_ms };
+        let missed = activity.missed.unwrap_or_default();
         let is_new = activity.kind == Kind::Event && self.output.seen.lock().is_new(&activity);
         let is_selected = activity.name.as_ref().is_some_and(|name| self.handler.filter.users.contains(name));
         match activity.kind {
@@ -167,7 +170,8 @@ impl Reader {
     async fn poll_members(&mut self) -> Result<(), Failure> {
         let info = self.agent.check().await?;
         let is_settled = is_settled(&info);
-        let (has_peers, uptime) = (info.members.alive + info.members.suspect > 1, Duration::from_millis(info.uptime_ms));
+        let has_peers = info.members.alive + info.members.suspect > 1;
+        let uptime = Duration::from_millis(info.uptime_ms);
         let summary = Some((info.members, info.tags));
         if summary == self.last_summary
             || info.phase != Phase::Running
@@ -214,6 +218,7 @@ fn is_settled(info: &Info) -> bool {
 
 /// Compares two ids of the form `session.number`.
 fn has_reached(position: &str, id: &str) -> Option<bool> {
-    let ((session, number), (target_session, target)) = (position.split_once('.')?, id.split_once('.')?);
+    let (session, number) = position.split_once('.')?;
+    let (target_session, target) = id.split_once('.')?;
     Some(session == target_session && number.parse::<u64>().ok()? >= target.parse().ok()?)
 }

@@ -205,7 +205,9 @@ impl Worker {
 
     /// Handles `first` and the queued member records of the same kind that follow it in one run. Returns the job after them.
     async fn on_member_records(&mut self, first: Job, jobs: &mut mpsc::Receiver<Job>) -> Result<Option<Job>, Halt> {
-        let (mut next, mut kind, mut members) = (Some(first), None, Vec::new());
+        let mut next = Some(first);
+        let mut kind = None;
+        let mut members = Vec::new();
         while let Some(Job::Member(record, entry)) = &next {
             // The snapshot that follows every member record makes up for a stale one.
             if let Some(event) = self.cursor.state.members.event(entry)
@@ -293,7 +295,8 @@ impl Worker {
     async fn invoke(&self, trigger: &Trigger, timeout: Duration) -> (Outcome, Captured) {
         let mut environment = trigger.environment(&self.agent.name, &self.agent.tags());
         environment.push(("BRUIT_AGENT".into(), self.agent.followed.endpoint().into()));
-        let (command, input) = (&self.handler.command, &trigger.input);
+        let command = &self.handler.command;
+        let input = &trigger.input;
         let invocation = Invocation { command, environment: &environment, input, timeout, capture: Some(MAX_OUTPUT) };
         invocation.run(stopped(self.stop.clone())).await
     }

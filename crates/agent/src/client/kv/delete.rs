@@ -14,7 +14,8 @@ pub(super) async fn run(agent: Option<&str>, prefix: Option<&str>, ack: &AckOpti
     let wait = escape(&humantime::format_duration(ack.wait).to_string());
     let ack = ack.nodes.map_or_else(String::new, |nodes| format!("&ack={nodes}&wait={wait}"));
     let progress = Progress::new("keys deleted", None);
-    let (mut deleted, mut after) = (0, String::new());
+    let mut deleted = 0;
+    let mut after = String::new();
     let failure = loop {
         let request = Request::new("DELETE", format!("/v1/kv?{keys}&limit={MAX_CHANGES}{ack}{after}"));
         let reply = match exchange(agent, &request).await {

@@ -91,7 +91,8 @@ pub(super) async fn run(
     let progress = Progress::new("changes imported", size);
     let mut scanner = Scanner::new(encoding::utf8(progress.track(source)).map_err(|e| unreadable(&name, &e, ""))?);
     let mut import = Import { agent, ack, name, written: 0, progress };
-    let (mut converter, mut batch) = (Converter::new(lease_ttl), Batch::default());
+    let mut converter = Converter::new(lease_ttl);
+    let mut batch = Batch::default();
     let end = loop {
         let entry = match next_entry(&mut scanner, &mut converter) {
             Ok(Some(entry)) => entry,
@@ -119,7 +120,8 @@ fn next_entry(scanner: &mut Scanner<impl BufRead>, converter: &mut Converter) ->
 impl Import<'_> {
     /// Writes a batch. If the agent refuses it, writes smaller and smaller parts up to the change that is refused.
     async fn write(&mut self, batch: Batch) -> Result<(), Failure> {
-        let (mut start, mut size) = (0, batch.changes.len());
+        let mut start = 0;
+        let mut size = batch.changes.len();
         while start < batch.changes.len() {
             let part = &batch.changes[start..batch.changes.len().min(start + size)];
             let failure = match write_batch(self.agent, part.to_vec(), self.ack).await {
@@ -147,7 +149,9 @@ impl Import<'_> {
 
     /// Adds to a failure where the import stopped, and what became of the `rest` of the changes.
     fn stopped(&self, position: Position, failure: Failure, rest: &str) -> Failure {
-        let (name, written, why) = (&self.name, self.written, &failure.text);
+        let name = &self.name;
+        let written = self.written;
+        let why = &failure.text;
         Failure::new(failure.code, format!("{name}, {position}: {why}; the {written} changes before it are written, {rest}"))
     }
 }

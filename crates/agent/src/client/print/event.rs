@@ -18,7 +18,8 @@ pub(super) fn coverage(event: &SentEvent) {
 }
 
 fn coverage_line(event: &SentEvent) -> String {
-    let (covered, addressed) = (event.covered.unwrap_or_default(), event.addressed.unwrap_or_default());
+    let covered = event.covered.unwrap_or_default();
+    let addressed = event.addressed.unwrap_or_default();
     let seconds = event.took_ms.unwrap_or_default() as f64 / 1_000.0;
     let line = format!("{covered}/{addressed} in {seconds:.1} s");
     let missing = event.missing.iter().flatten().flat_map(|names| sanitize_all(names)).collect::<Vec<_>>();
@@ -37,7 +38,8 @@ pub(super) fn recent(events: &[RecentEvent]) {
             InfectionState::Infective => event.sends_left.flatten().map_or_else(|| "I".into(), |left| format!("I ({left} left)")),
             _ => "R".into(),
         };
-        let (age, via) = (plain(&event.age_ms.map(seconds)), plain(&event.via.clone().flatten()));
+        let age = plain(&event.age_ms.map(seconds));
+        let via = plain(&event.via.clone().flatten());
         [plain(&event.id), plain(&event.name), plain(&event.from), age, state, plain(&event.hop), via]
     };
     table(header, events.iter().map(row));

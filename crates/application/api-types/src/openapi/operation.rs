@@ -144,7 +144,8 @@ impl Operation {
     }
 
     fn text_parameter(self, location: &'static str, name: &'static str, description: &'static str) -> Operation {
-        let (required, schema) = (location == "path", json!({ "type": "string" }));
+        let required = location == "path";
+        let schema = json!({ "type": "string" });
         let parameter =
             json!({ "name": name, "in": location, "required": required, "description": description, "schema": schema });
         self.step(|operation, _| add_parameter(operation, parameter))

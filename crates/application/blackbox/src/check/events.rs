@@ -175,7 +175,8 @@ impl<'a> Checker<'a> {
     /// Finds the events that a node owes at `time`. It must deliver those that a peer retains, and may count the others as missed.
     fn shortfall(&self, account: &Account, accounts: &[Account], time: Duration) -> Option<Shortfall<'a>> {
         let node = account.node;
-        let (mut retained, mut evicted) = (Vec::new(), Vec::new());
+        let mut retained = Vec::new();
+        let mut evicted = Vec::new();
         for &(entry, send) in self.sends.values().filter(|(entry, send)| entry.span.end < time && is_addressed(send, node)) {
             let is_delivered = self.first_deliveries.get(&(send.serial, node)).is_some_and(|(entry, _)| entry.span.end < time);
             if is_delivered || !self.is_owed(node, send, Span { start: entry.span.start, end: time }) {

@@ -10,7 +10,9 @@ const STOPPED: i32 = 5;
 
 pub(super) fn check(history: &History, _: &Timeline<'_>, verdict: &mut Verdict) {
     // The keys that were in use before the current rotation, and those that earlier rotations have retired.
-    let (mut seen, mut retired, mut current) = (BTreeSet::new(), BTreeSet::new(), None);
+    let mut seen = BTreeSet::new();
+    let mut retired = BTreeSet::new();
+    let mut current = None;
     for (entry, event) in history.select(|event| if let history::Event::Keys(event) = event { Some(event) } else { None }) {
         let mut require = |rule, holds, finding: &str| verdict.require(rule, entry, holds, || evidence(finding.into(), [entry]));
         match event {

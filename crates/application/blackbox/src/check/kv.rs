@@ -73,7 +73,8 @@ pub(super) fn check(history: &History, timeline: &Timeline<'_>, verdict: &mut Ve
 
 impl<'a> Checker<'a> {
     fn new(history: &'a History, timeline: &'a Timeline<'a>) -> Checker<'a> {
-        let (observed, changes) = (observed_versions(history), changes(history));
+        let observed = observed_versions(history);
+        let changes = changes(history);
         let mut updates = BTreeMap::<&str, Vec<Update<'_>>>::new();
         for (entry, event) in history.kv_events() {
             let Event::Write(write) = event else { continue };

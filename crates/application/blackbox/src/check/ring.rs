@@ -81,7 +81,8 @@ pub(crate) fn misroutes(nodes: NodeSet, routes: &[Route]) -> Vec<String> {
 
 fn wrong_owner(lookup: &Lookup) -> Option<String> {
     let owners = lookup.answer.as_ref().ok()?;
-    let (members, slot): (NodeSet, _) = (owners.nodes.iter().copied().collect(), slot(&lookup.key));
+    let members: NodeSet = owners.nodes.iter().copied().collect();
+    let slot = slot(&lookup.key);
     let owner = first_owner(members, owners.renamed, slot);
     let is_correct = owners.slot == slot && owners.nodes.first().copied() == owner && members.len() == owners.nodes.len();
     (!is_correct).then(|| format!("{} is in slot {slot}, whose first owner among {members:?} is {owner:?}", lookup.key))

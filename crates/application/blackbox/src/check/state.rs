@@ -47,7 +47,8 @@ pub(crate) fn disagreements(views: &BTreeMap<Node, View>) -> Vec<String> {
     let mut findings = Vec::new();
     for (owner, own_view) in views {
         for (peer, view) in views {
-            let (original, copy) = (own_view.get(owner), view.get(owner));
+            let original = own_view.get(owner);
+            let copy = view.get(owner);
             if original.zip(copy).is_none_or(|(original, copy)| original.values != copy.values) {
                 findings.push(format!("{owner} publishes {}, but {peer} shows {}", describe(original), describe(copy)));
             }

@@ -75,7 +75,8 @@ impl Disk {
 
     /// Takes all free space with a file beside the data directory.
     pub(crate) fn fill(&self) -> Result<()> {
-        let (mut ballast, chunk) = (File::create(self.ballast())?, vec![0; 1 << 20]);
+        let mut ballast = File::create(self.ballast())?;
+        let chunk = vec![0; 1 << 20];
         loop {
             match ballast.write_all(&chunk) {
                 Err(error) if error.kind() == ErrorKind::StorageFull => return Ok(()),

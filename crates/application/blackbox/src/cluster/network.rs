@@ -75,7 +75,8 @@ impl Network {
                 configure_link(node, "delete", "")?;
             }
         }
-        (self.filtered, self.throttled) = (NodeSet::EMPTY, NodeSet::EMPTY);
+        self.filtered = NodeSet::EMPTY;
+        self.throttled = NodeSet::EMPTY;
         Ok(())
     }
 

@@ -88,7 +88,8 @@ fn partition(script: &mut Script<'_>) {
     for _ in 0..script.rng.u8(1..=2) {
         let side = script.subset();
         let rest = script.nodes.difference(side);
-        let (a, b) = (script.pick(side), script.pick(rest));
+        let a = script.pick(side);
+        let b = script.pick(rest);
         let kbit = script.rng.u32(CONGESTED_KBIT);
         let faults = [
             Partition(side, rest),
@@ -184,7 +185,8 @@ fn graceful_leave(script: &mut Script<'_>) {
 
 /// Restarts every node in turn and waits only for `/readyz`, as an orchestrator does.
 fn rolling_restart(script: &mut Script<'_>) {
-    let (graceful, keep_disks) = (script.rng.bool(), script.rng.u8(..3) == 0);
+    let graceful = script.rng.bool();
+    let keep_disks = script.rng.u8(..3) == 0;
     for node in script.nodes.iter() {
         script.slow_down(node);
         match (graceful, keep_disks) {
@@ -329,7 +331,9 @@ fn power_cut(script: &mut Script<'_>) {
 fn key_rotation(script: &mut Script<'_>) {
     // The command's steps: install; use elsewhere, save the key, use here; retire elsewhere after a second, retire here.
     for steps in [1..2, 2..5, 5..7] {
-        let (node, provisions, step) = (script.pick(script.nodes), steps.contains(&5), script.rng.usize(steps));
+        let node = script.pick(script.nodes);
+        let provisions = steps.contains(&5);
+        let step = script.rng.usize(steps);
         let delay = Duration::from_millis(script.rng.u64(..60) + if step == 5 { 1000 } else { 0 });
         script.steps.push(Step::InterruptRotation { node, step, delay });
         let down = if script.rng.u8(..3) == 0 { script.nodes } else { script.subset() };

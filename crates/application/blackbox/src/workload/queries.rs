@@ -125,7 +125,8 @@ impl Workload for QueriesWorkload {
 
     /// Runs the node's handler, which outlives the node's processes. It is restarted if it exits, as by a service manager.
     fn follow(&self, cx: &Context, node: Node) {
-        let (log, name) = (run_log(), node.to_string());
+        let log = run_log();
+        let name = node.to_string();
         let args = ["handle", "query:test", "--allow-unauthenticated", "--", "sh", "-c", SCRIPT, &log, &name];
         while !cx.is_stopped() {
             let mut handler = cx.client.spawn(node, &args, &handler_log(node)).expect("the binary has already run");
@@ -170,7 +171,8 @@ fn parse_run(cx: &Context, line: &str) -> Option<Run> {
     let [node, serial, failing, stat @ ..] = &line.split(' ').collect::<Vec<_>>()[..] else { return None };
     let ticks: u64 = stat.get(START_TIME_FIELD)?.parse().ok()?;
     // In this order, a delay between the two readings makes the start appear earlier, which cannot cause a violation.
-    let (now, uptime) = (cx.history.now(), clock_gettime(UPTIME_CLOCK));
+    let now = cx.history.now();
+    let uptime = clock_gettime(UPTIME_CLOCK);
     let uptime = Duration::new(uptime.tv_sec as u64, uptime.tv_nsec as u32);
     let age = uptime.saturating_sub(Duration::from_millis(ticks * 1000 / clock_ticks_per_second()));
     Some(Run {

@@ -35,7 +35,8 @@ impl RingWorkload {
 
     /// Performs and records a request.
     fn request(&self, cx: &Context, node: Node, key: &str, is_post: bool) -> Reply {
-        let (start, serial) = (cx.history.now(), self.next_serial.fetch_add(1, Ordering::Relaxed));
+        let start = cx.history.now();
+        let serial = self.next_serial.fetch_add(1, Ordering::Relaxed);
         let reply = match cx.client.forward(node, &message::request(serial, key, is_post)) {
             Ok(response) if response.status == 200 => {
                 let upstream =

@@ -71,7 +71,8 @@ fn register_fixed(cx: &Context, node: Node) {
 }
 
 fn write(cx: &Context, node: Node, service: &str, action: Action) {
-    let (start, path) = (cx.history.now(), format!("/v1/services/{service}"));
+    let start = cx.history.now();
+    let path = format!("/v1/services/{service}");
     let outcome = client::outcome(&match action {
         Action::Register(serial) => {
             let tags = json!({ "serial": serial.to_string(), "padding": "x".repeat(PADDING) });

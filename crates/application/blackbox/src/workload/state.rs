@@ -55,7 +55,9 @@ impl Workload for StateWorkload {
 
 /// Performs and records a write, and returns whether it was acknowledged.
 fn write(cx: &Context, node: Node, name: &str, serial: Option<u64>) -> bool {
-    let (start, key, value) = (cx.history.now(), format!("{PREFIX}{name}"), serial.map(|serial| serial.to_string()));
+    let start = cx.history.now();
+    let key = format!("{PREFIX}{name}");
+    let value = serial.map(|serial| serial.to_string());
     let path = format!("/v1/state/keys/{key}");
     let outcome = client::outcome(&match &value {
         Some(value) => cx.client.send_json(node, "PUT", &path, &json!({ "value": value })),
@@ -77,6 +79,7 @@ fn parse_endpoint(endpoint: &Value) -> Option<(Node, Endpoint)> {
     let pair = |entry: &Value| Some((entry["key"].as_str()?.to_owned(), entry["value"].as_str()?.to_owned()));
     // A key with a namespace belongs to the cluster, and is only listed with its last writer.
     let values = endpoint["values"].as_array()?.iter().filter_map(pair).filter(|(key, _)| !key.contains('/')).collect();
-    let (generation, version) = (endpoint["generation"].as_u64()?, endpoint["version"].as_u64()?);
+    let generation = endpoint["generation"].as_u64()?;
+    let version = endpoint["version"].as_u64()?;
     Some((Node::parse(endpoint["node"].as_str()?)?, Endpoint { generation, version, values }))
 }

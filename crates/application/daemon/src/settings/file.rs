@@ -48,7 +48,8 @@ fn parse(path: &str, Text { text, invalid_offsets }: &Text, faults: &mut Faults)
     let lines: Vec<usize> = invalid_offsets.iter().map(|at| locate(*at..*at).line()).collect();
     for error in &errors {
         let span = error.span().unwrap_or(0..0);
-        let (help, at) = (remedy(shown, span.start), locate(span));
+        let help = remedy(shown, span.start);
+        let at = locate(span);
         let invalid = lines.contains(&at.line()).then(|| not_utf8(at.clone()));
         faults.add(invalid.unwrap_or_else(|| Fault { message: error.message().replace('\n', ", "), at, help }));
     }

@@ -16,7 +16,8 @@ pub struct AgentOptions {
 impl AgentOptions {
     pub(super) fn layer(&self) -> Layer {
         let given = SETTINGS.iter().filter_map(|setting| {
-            let (flag, texts) = (setting.flag?.0, self.given.get(setting.name)?.clone());
+            let flag = setting.flag?.0;
+            let texts = self.given.get(setting.name)?.clone();
             let at = Location::Argument(format!("{flag} {}", texts.join(" ")));
             Some((setting, Value { texts, origin: Origin::Flag(flag), at }))
         });

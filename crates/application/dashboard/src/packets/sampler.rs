@@ -135,7 +135,8 @@ impl Sampler {
     fn publish_traffic(&mut self, nodes: &[Watched]) {
         let now: BTreeMap<String, Traffic> =
             nodes.iter().filter_map(|watched| Some((watched.name.clone(), watched.node.as_ref()?.traffic()))).collect();
-        let (mut packets, mut bytes) = (0, 0);
+        let mut packets = 0;
+        let mut bytes = 0;
         for (name, traffic) in &now {
             // A node that has just started has no previous counters to compare with.
             let Some(before) = self.last_traffic.get(name) else { continue };

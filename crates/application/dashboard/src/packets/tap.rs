@@ -42,7 +42,8 @@ async fn packets(node: &Node, last: u64) -> Option<(Samples, u64)> {
     let (packets, skipped) = node.handle().tapped(last).await.ok()?;
     let peers: Vec<PeerId> = packets.iter().map(|packet| packet.peer).collect();
     let names = names(node, peers).await?;
-    let (now, wall) = (node.now(), unix_ms(SystemTime::now()));
+    let now = node.now();
+    let wall = unix_ms(SystemTime::now());
     let describe = |packet: Tapped| {
         let name = names.get(&packet.peer).cloned().unwrap_or_else(|| packet.address.to_string());
         let at_ms = wall.saturating_sub(now.since(packet.at).as_millis() as u64);

@@ -47,7 +47,8 @@ pub(crate) async fn plan(At(node): At, Query(PlanQuery { n, list }): Query<PlanQ
     if !(1..=MAX_OWNERS).contains(&owners) {
         return Err(Problem::bad_request(format!("`n`, the number of owners per slot, must be between 1 and {MAX_OWNERS}")));
     }
-    let (snapshot, members) = (node.ring().snapshot()?, node.members().await?);
+    let snapshot = node.ring().snapshot()?;
+    let members = node.members().await?;
     // With many owners per slot, the computation would block the runtime for longer than a probe timeout.
     let plan = tokio::task::spawn_blocking(move || {
         let records =

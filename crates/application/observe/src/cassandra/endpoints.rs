@@ -84,7 +84,8 @@ impl Endpoints {
 
     /// Applies an ACK, and returns whether it added an endpoint.
     pub fn apply(&mut self, ack: Ack) -> bool {
-        let (now, known) = (self.now(), self.entries.len());
+        let now = self.now();
+        let known = self.entries.len();
         for request in ack.requests {
             self.entries.entry(request.endpoint).and_modify(|entry| entry.requested = true);
         }

@@ -96,7 +96,8 @@ impl Node {
             |files: &Option<TlsFiles>| files.as_ref().map(|files| Tls::load(files).expect("the mock's TLS files are valid"));
         let from = self.broadcast_address.or(tcp.local_addr().ok())?;
         let mut inbound = Inbound::accept(tcp, load(&self.inbound_tls)).await.ok()?;
-        let (mut urgent, mut large) = (None, None);
+        let mut urgent = None;
+        let mut large = None;
         loop {
             let message = poll_fn(|cx| inbound.poll_message(cx)).await?.ok()?;
             assert_eq!(message.verb, verb::SYN, "the client sends only SYNs");

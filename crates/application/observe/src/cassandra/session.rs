@@ -157,7 +157,9 @@ impl NodeSession {
         // The node may have restarted.
         self.refresh = None;
         let opening = self.opening.get_or_insert_with(|| {
-            let (from, min_version, max_version) = (self.shared.advertised, MIN_VERSION, MAX_VERSION);
+            let from = self.shared.advertised;
+            let min_version = MIN_VERSION;
+            let max_version = MAX_VERSION;
             let initiate = Initiate { from, category: Category::Urgent, framing: Framing::Crc, min_version, max_version };
             Box::pin(Outbound::open(self.node, initiate, self.shared.tls.clone()))
         });
@@ -169,7 +171,8 @@ impl NodeSession {
     }
 
     fn disconnect(&mut self) {
-        (self.outbound, self.request) = (None, None);
+        self.outbound = None;
+        self.request = None;
     }
 
     fn poll_event(&mut self, cx: &mut Context<'_>) -> Poll<Event> {

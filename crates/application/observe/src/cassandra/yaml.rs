@@ -95,7 +95,9 @@ enum Open {
 /// spelling of a name that looks like a number.
 fn scalars(text: &str) -> Result<BTreeMap<String, String>, YamlError> {
     let mut parser = Parser::new_from_str(text);
-    let (mut scalars, mut anchors, mut open) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
+    let mut scalars = BTreeMap::new();
+    let mut anchors = BTreeMap::new();
+    let mut open = Vec::new();
     while open.len() <= MAX_DEPTH {
         let scalar = match parser.next_token()?.0 {
             Event::StreamEnd => return Ok(scalars),

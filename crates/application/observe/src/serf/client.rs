@@ -105,7 +105,8 @@ impl ClientSession {
 async fn send_and_receive(mut stream: TcpStream, request: &[u8]) -> Result<Vec<u8>, PollError> {
     let failed = |error: io::Error| unreachable(&format!("the connection failed: {error}"));
     stream.write_all(request).await.map_err(failed)?;
-    let (mut reply, mut chunk) = (Vec::new(), vec![0; READ_SIZE]);
+    let mut reply = Vec::new();
+    let mut chunk = vec![0; READ_SIZE];
     loop {
         match stream.read(&mut chunk).await.map_err(failed)? {
             0 => return Ok(reply),

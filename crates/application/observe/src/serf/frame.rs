@@ -147,7 +147,8 @@ fn remove_padding(mut plaintext: Vec<u8>) -> Result<Vec<u8>, DecodeError> {
 }
 
 fn decompress(body: &[u8]) -> Result<Vec<u8>, DecodeError> {
-    let (mut algorithm, mut input) = (0, &[][..]);
+    let mut algorithm = 0;
+    let mut input = &[][..];
     Reader(body).map(|key, value| match key {
         b"Algo" => value.unsigned().map(|number| algorithm = number),
         b"Buf" => value.bytes().map(|bytes| input = bytes),
@@ -157,7 +158,8 @@ fn decompress(body: &[u8]) -> Result<Vec<u8>, DecodeError> {
         return Err(DecodeError::Expected("LZW compression"));
     }
     let mut decoder = weezl::decode::Decoder::new(BitOrder::Lsb, 8);
-    let (mut out, mut chunk) = (Vec::new(), vec![0; 16 << 10]);
+    let mut out = Vec::new();
+    let mut chunk = vec![0; 16 << 10];
     loop {
         let step = decoder.decode_bytes(input, &mut chunk);
         input = &input[step.consumed_in..];

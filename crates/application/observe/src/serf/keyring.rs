@@ -113,7 +113,8 @@ impl Key {
 
     /// Returns the ciphertext, followed by the tag.
     pub(super) fn encrypt(&self, nonce: [u8; NONCE_SIZE], plaintext: &[u8], associated: &[u8]) -> Vec<u8> {
-        let (nonce, payload) = (nonce.into(), Payload { msg: plaintext, aad: associated });
+        let nonce = nonce.into();
+        let payload = Payload { msg: plaintext, aad: associated };
         let ciphertext = match self {
             Key::Aes128(cipher) => cipher.encrypt(&nonce, payload),
             Key::Aes192(cipher) => cipher.encrypt(&nonce, payload),
@@ -124,7 +125,8 @@ impl Key {
 
     /// Returns the plaintext, or `None` if authentication fails.
     pub(super) fn decrypt(&self, nonce: [u8; NONCE_SIZE], ciphertext: &[u8], associated: &[u8]) -> Option<Vec<u8>> {
-        let (nonce, payload) = (nonce.into(), Payload { msg: ciphertext, aad: associated });
+        let nonce = nonce.into();
+        let payload = Payload { msg: ciphertext, aad: associated };
         match self {
             Key::Aes128(cipher) => cipher.decrypt(&nonce, payload).ok(),
             Key::Aes192(cipher) => cipher.decrypt(&nonce, payload).ok(),

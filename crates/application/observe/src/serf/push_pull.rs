@@ -43,7 +43,8 @@ pub(super) struct SerfState<'a> {
 impl<'a> PushPull<'a> {
     pub(super) fn decode(body: &'a [u8]) -> Result<PushPull<'a>, DecodeError> {
         let mut reader = Reader(body);
-        let (mut count, mut state_size) = (0, 0);
+        let mut count = 0;
+        let mut state_size = 0;
         reader.map(|key, value| match key {
             b"Nodes" => value.unsigned().map(|number| count = number),
             b"UserStateLen" => value.unsigned().map(|number| state_size = number),
@@ -61,7 +62,9 @@ impl<'a> PushPull<'a> {
 
 impl<'a> Node<'a> {
     fn decode(reader: &mut Reader<'a>) -> Result<Node<'a>, DecodeError> {
-        let (mut node, mut ip, mut port) = (Node::default(), &[][..], 0);
+        let mut node = Node::default();
+        let mut ip = &[][..];
+        let mut port = 0;
         reader.map(|key, value| {
             match key {
                 b"Name" => node.name = value.bytes()?,
@@ -99,7 +102,8 @@ impl<'a> SerfState<'a> {
     /// Reads a slot of the event buffer, which is nil or holds the events with one Lamport time.
     fn add_events(&mut self, slot: &mut Reader<'a>) -> Result<(), DecodeError> {
         // The time follows the events, so they are read afterwards.
-        let (mut time, mut events) = (0, None);
+        let mut time = 0;
+        let mut events = None;
         slot.map(|key, value| match key {
             b"LTime" => value.unsigned().map(|number| time = number),
             b"Events" => {

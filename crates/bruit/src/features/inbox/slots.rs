@@ -26,7 +26,8 @@ pub(crate) struct Slot {
 
 impl Slots {
     pub(super) fn new() -> Slots {
-        let (reserved, shared) = (Semaphore::new(RESERVED), Semaphore::new(MAX_PENDING - RESERVED));
+        let reserved = Semaphore::new(RESERVED);
+        let shared = Semaphore::new(MAX_PENDING - RESERVED);
         Slots { reserved: reserved.into(), shared: shared.into(), claims: Mutex::default() }
     }
 

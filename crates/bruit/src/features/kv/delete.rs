@@ -102,7 +102,8 @@ impl Database<'_> {
             return Err(InvalidWrite::EmptyPrefix.into());
         }
         loop {
-            let (prefix, size) = (prefix.clone().unwrap_or_default(), MAX_CHANGES.min(limit - *deleted));
+            let prefix = prefix.clone().unwrap_or_default();
+            let size = MAX_CHANGES.min(limit - *deleted);
             let scan = move |kv: &Kv| {
                 kv.check_readable()?;
                 let mut rows =

@@ -147,7 +147,9 @@ impl Stream for Watch {
             }
             if !this.request.is_in_flight() {
                 this.changed.mark_unchanged();
-                let (position, prefix, waiters) = (this.position.clone(), Arc::clone(&this.prefix), Arc::clone(&this.waiters));
+                let position = this.position.clone();
+                let prefix = Arc::clone(&this.prefix);
+                let waiters = Arc::clone(&this.waiters);
                 let read = move |full: &Full| position.read(full.kv()?, &prefix, waiters.syncs.load(Ordering::Relaxed));
                 this.request.send(&this.commands, read);
             }
@@ -176,7 +178,8 @@ impl Position {
 /// Reads all events that a watch at `cursor` would deliver now, and advances the cursor. Reads nothing if the node is not synced.
 #[cfg(feature = "testkit")]
 pub(crate) fn read_all(kv: &Kv, prefix: &str, cursor: &mut Cursor) -> Vec<WatchEvent> {
-    let (mut all, mut position) = (Vec::new(), Position::Journal(*cursor));
+    let mut all = Vec::new();
+    let mut position = Position::Journal(*cursor);
     while let Some(Page { events, next, more }) = position.read(kv, prefix, 0) {
         all.extend(events.into_iter().map(|(event, _)| event));
         if let (Position::Journal(end), false) = (&next, more) {
@@ -190,14 +193,17 @@ pub(crate) fn read_all(kv: &Kv, prefix: &str, cursor: &mut Cursor) -> Vec<WatchE
 
 /// The changes after `cursor`, or `None` if the journal no longer has them.
 fn read_journal(kv: &Kv, prefix: &str, mut cursor: Cursor) -> Option<Page> {
-    let (mut events, mut bytes, mut more) = (VecDeque::new(), 0, true);
+    let mut events = VecDeque::new();
+    let mut bytes = 0;
+    let mut more = true;
     while more && events.len() < PAGE && bytes < PAGE_BYTES {
         // One at a time, to learn the cursor of each.
         let found = kv.changes(cursor, prefix, 1);
         if found.gap {
             return None;
         }
-        (cursor, more) = (found.next, found.more);
+        cursor = found.next;
+        more = found.more;
         for change in found.changes {
             let event = match change {
                 Change::Put(row) => {

@@ -222,10 +222,12 @@ fn apply(
     if let Some(repeated) = changes.iter().find(|change| !keys.insert(&change.key)) {
         return Err(Refused::Twice(repeated.key.clone()).into());
     }
-    let (mut mutations, mut optional) = (Vec::new(), Vec::new());
+    let mut mutations = Vec::new();
+    let mut optional = Vec::new();
     for change in changes {
         let current = kv.table().row(&change.key).map(Row::version);
-        let (ttl, only_if) = (change.ttl(), change.condition(current));
+        let ttl = change.ttl();
+        let only_if = change.condition(current);
         if change.optional && current.is_none() && only_if.is_none() {
             continue;
         }

@@ -35,7 +35,8 @@ pub struct Handler {
 
 impl Handler {
     pub(super) fn register(node: &Node, names: Vec<String>) -> Result<Handler, QueryError> {
-        let (router, (sender, requests)) = (Arc::clone(node.query_router()), mpsc::channel(QUEUE_CAPACITY));
+        let router = Arc::clone(node.query_router());
+        let (sender, requests) = mpsc::channel(QUEUE_CAPACITY);
         let id = router.register(names, Box::new(move |request| sender.try_send(request).err().map(|_| Outcome::Busy)))?;
         Ok(Handler {
             id,
@@ -164,7 +165,8 @@ impl IncomingQuery {
 
     fn finish(&mut self, outcome: Outcome) {
         if let Some(commands) = self.commands.take() {
-            let (id, router) = (self.id(), Arc::clone(&self.router));
+            let id = self.id();
+            let router = Arc::clone(&self.router);
             run_detached(&commands, move |full, cx| router.answer(full, cx, id, outcome));
         }
     }

@@ -208,7 +208,8 @@ impl Forward {
         F: Future<Output = Result<Attempt, ForwardError>>,
     {
         let (mut request, body) = request.into_parts();
-        let (upload, target) = (Upload::new(body), request.headers.remove(TARGET));
+        let upload = Upload::new(body);
+        let target = request.headers.remove(TARGET);
         let forwards = request.headers.remove(FORWARDS).and_then(|count| count.to_str().ok()?.parse().ok()).unwrap_or(0);
         let me = PeerId::named(&self.shared.name);
         let (status, reason) = if target.as_ref().is_some_and(|target| target != self.shared.target(me)) {
@@ -286,7 +287,8 @@ impl Forward {
 
     /// The owners to try, in order. A node that has just started waits until it knows one.
     async fn hops(&self, key: &[u8], forwards: u16) -> Result<Vec<Hop>, ForwardError> {
-        let (ring, mut snapshot) = (&self.shared.ring, self.shared.ring.snapshot.clone());
+        let ring = &self.shared.ring;
+        let mut snapshot = self.shared.ring.snapshot.clone();
         loop {
             let hops = snapshot.borrow_and_update().hops(key, forwards);
             if ring.has_departed() {

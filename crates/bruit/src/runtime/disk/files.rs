@@ -166,7 +166,8 @@ impl Medium for Files {
         self.attempt("replace", |files| {
             files.check_identity()?;
             let next = files.next.take().filter(|_| cfg!(unix));
-            (files.appended, files.read) = (None, None);
+            files.appended = None;
+            files.read = None;
             fs::rename(&files.new, &files.log)?;
             files.length = next.as_ref().and_then(length_of);
             files.old = std::mem::replace(&mut files.current, next).and_then(unlinked);

@@ -136,7 +136,8 @@ impl<M: Medium> LogWriter<M> {
         self.protect_marker(&mut queued);
         let batches: Vec<Batch> = queued.iter_mut().map(|queued| std::mem::take(&mut queued.batch)).collect();
         let together = self.table.commit(&batches);
-        let (began, allowed_after) = (Instant::now(), self.reclaim_after);
+        let began = Instant::now();
+        let allowed_after = self.reclaim_after;
         if together.is_ok() || self.reclaim(&together, &batches) {
             return batches.iter().map(|_| Ok(())).collect();
         }
@@ -221,7 +222,8 @@ impl<M: Medium> LogWriter<M> {
 /// Moves up to `limit` queued items to `taken`. Returns their number, which is 0 if the queue is closed, or `None` after the
 /// timeout. Blocks.
 pub(crate) fn receive<T>(queue: &mut mpsc::Receiver<T>, taken: &mut Vec<T>, limit: usize, timeout: Duration) -> Option<usize> {
-    let (waker, deadline) = (Waker::from(Arc::new(Unpark(thread::current()))), Instant::now() + timeout);
+    let waker = Waker::from(Arc::new(Unpark(thread::current())));
+    let deadline = Instant::now() + timeout;
     loop {
         if let Poll::Ready(count) = queue.poll_recv_many(&mut Context::from_waker(&waker), taken, limit) {
             return Some(count);

@@ -66,7 +66,8 @@ impl Overflow {
 
 /// Opens a socket on the address of `main`. It is connected to a port that sends nothing, so `main` still receives everything.
 fn open(main: &UdpSocket, host: SocketAddr) -> Result<Socket> {
-    let (local, main) = (main.local_addr()?, SockRef::from(main));
+    let local = main.local_addr()?;
+    let main = SockRef::from(main);
     let socket = Socket::new(Domain::for_address(local), Type::DGRAM, Some(Protocol::UDP))?;
     both_families(&socket, local)?;
     socket.set_nonblocking(true)?;

@@ -105,12 +105,15 @@ impl Resolver {
             // The client takes no zone, but a socket that is bound to a link-local address sends on that link.
             let bind = zone.as_deref().and_then(|zone| Interfaces::read().link_local(zone));
             for connection in &mut server.connections {
-                (connection.port, connection.bind_addr) = (address.port(), bind);
+                connection.port = address.port();
+                connection.bind_addr = bind;
             }
             let servers = ResolverConfig::from_parts(None, Vec::new(), vec![server]);
             let mut builder = TokioResolver::builder_with_config(servers, TokioRuntimeProvider::default());
             let options = builder.options_mut();
-            (options.timeout, options.attempts, options.cache_size) = (config.timeout, 0, 0);
+            options.timeout = config.timeout;
+            options.attempts = 0;
+            options.cache_size = 0;
             builder.build().map_err(Error::other)
         };
         let clients = config.servers.iter().map(client).collect::<Result<_>>()?;
@@ -143,7 +146,8 @@ impl Resolver {
 
     /// Queries the servers in turn until one answers.
     async fn query(&self, name: &Name, kind: RecordType) -> Result<Vec<RData>> {
-        let (first, count) = (self.preferred.load(Ordering::Relaxed), self.clients.len());
+        let first = self.preferred.load(Ordering::Relaxed);
+        let count = self.clients.len();
         let mut failure = Error::other("no name server is configured");
         for i in (0..count * self.config.attempts as usize).map(|attempt| (first + attempt) % count) {
             let answer = match self.clients[i].lookup(name.clone(), kind).await {

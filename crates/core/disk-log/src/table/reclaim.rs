@@ -76,7 +76,8 @@ impl<M: Medium> Table<M> {
 
     /// Appends `changes` and frees space, given that about `free` bytes are available. Undoes the append if it frees nothing.
     fn append_and_shrink(&mut self, changes: &[u8], free: usize) -> bool {
-        let (start, length) = (self.start, self.length);
+        let start = self.start;
+        let length = self.length;
         if !changes.is_empty() && self.append(changes).is_err() {
             return false;
         }
@@ -114,7 +115,8 @@ impl<M: Medium> Table<M> {
                 done => break done.map(drop),
             }
         };
-        (self.start, self.length) = (tail.start, tail.length);
+        self.start = tail.start;
+        self.length = tail.length;
         if outcome.is_err() {
             self.truncate(tail.length);
         }

@@ -30,7 +30,8 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
     }
 
     fn outlook(&self) -> Outlook {
-        let (swim, mut outlook) = (self.core.swim(), Outlook::default());
+        let swim = self.core.swim();
+        let mut outlook = Outlook::default();
         let is_among_partial = self.has_partial_neighbours();
         outlook.members = swim.len();
         let lifecycle = self.lifecycle.get().filter(|_| !is_among_partial);
@@ -82,7 +83,8 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
     pub(super) fn invalidate_outlook(&mut self) {
         if let Some(kv) = self.kv.get_mut() {
             let mut outlook = kv.outlook();
-            (outlook.unknown_members, outlook.members) = (true, self.core.swim().len());
+            outlook.unknown_members = true;
+            outlook.members = self.core.swim().len();
             kv.set_outlook(outlook);
         }
     }

@@ -91,7 +91,8 @@ impl SharedKeySync {
 
     /// Returns the changes to shared keys since the last call, or all shared keys. The flag is `true` in the second case.
     fn next_changes(&mut self, kv: &Kv) -> Option<(Vec<LastWrite>, bool)> {
-        let (base, changes) = (kv.table(), Some(kv.table().shared().1));
+        let base = kv.table();
+        let changes = Some(kv.table().shared().1);
         if self.change_count == changes {
             self.cursor = base.cursor();
             return None;
@@ -155,7 +156,8 @@ pub(crate) mod path {
     }
 
     fn unescape(escaped: &str) -> Option<String> {
-        let (mut bytes, mut rest) = (Vec::new(), escaped.as_bytes());
+        let mut bytes = Vec::new();
+        let mut rest = escaped.as_bytes();
         while let Some((first, more)) = rest.split_first() {
             let (byte, more) = if *first == b'%' {
                 let (digits, more) = more.split_at_checked(2)?;

@@ -76,7 +76,8 @@ impl Method for Flows {
 
     fn open(&mut self, value: f64, peers: &dyn Peers, rng: &mut Rng) -> Option<(PeerId, Flow)> {
         self.links.retain(|link| link.unanswered < MAX_UNANSWERED);
-        let (estimate, links) = (self.estimate(value), &self.links);
+        let estimate = self.estimate(value);
+        let links = &self.links;
         if links.len() < TARGET_NEIGHBOURS || links.len() < MAX_NEIGHBOURS && rng.below(NEW_PEER_ODDS) == 0 {
             let candidate = peers.one(rng, &|peer| links.iter().any(|link| link.peer == peer));
             if let Some(peer) = candidate {
@@ -85,7 +86,8 @@ impl Method for Flows {
         }
         let link = self.links.first_mut()?;
         link.unanswered += 1;
-        let (peer, flow) = (link.peer, link.flow);
+        let peer = link.peer;
+        let flow = link.flow;
         self.links.rotate_left(1);
         Some((peer, Flow::Ask { flow, estimate }))
     }

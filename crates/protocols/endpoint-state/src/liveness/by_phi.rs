@@ -75,7 +75,8 @@ impl<S: Spread> State<S> {
     /// Sends an echo request to a node that is not marked as alive: at most once per round, unless `is_new_generation` marks a
     /// new generation.
     fn request_echo(&mut self, cx: &mut Context<'_, Self>, node: PeerId, is_new_generation: bool) {
-        let (now, every) = (cx.now, self.config.every);
+        let now = cx.now;
+        let every = self.config.every;
         let Some(entry) = self.table.get_mut(node).filter(|entry| entry.endpoint.status == Status::Running) else { return };
         let due = is_new_generation || entry.echo.is_none_or(|asked| asked.age(now) >= every);
         if !entry.alive && due {

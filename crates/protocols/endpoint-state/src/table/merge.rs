@@ -83,7 +83,8 @@ impl Table {
         if removes {
             return Outcome { gone: self.mark_removed(delta.node, delta.generation), ..Effect::Removed.into() };
         }
-        let (mut lost, same_process) = (Vec::new(), later && status == Status::Running && self.is_same_process(delta, max));
+        let mut lost = Vec::new();
+        let same_process = later && status == Status::Running && self.is_same_process(delta, max);
         let discarded = if later && !same_process { self.visible_values(delta.node) } else { Vec::new() };
         if later {
             lost = self.start_generation(delta.node, delta.generation, same_process);
@@ -140,7 +141,8 @@ impl Table {
 
     /// Stores the values and heartbeat of a delta. Returns the visible values that changed, and the keys that were removed.
     fn apply_values(&mut self, delta: &Delta, accept: &mut dyn FnMut(&Key, &Value) -> bool) -> (Vec<(Key, Arc<str>)>, Vec<Key>) {
-        let (mut changed, mut gone) = (Vec::new(), Vec::new());
+        let mut changed = Vec::new();
+        let mut gone = Vec::new();
         for (key, value) in &delta.values {
             let old = self.entries.get(delta.node).and_then(|entry| entry.endpoint.get(key));
             if old.is_some_and(|old| old.version >= value.version) {
@@ -161,7 +163,9 @@ impl Table {
                 Some(Err(_)) | None => self.advance_version(delta.node, value.version),
             }
         }
-        let (node, heartbeat, status) = (delta.node, delta.heartbeat, delta.status);
+        let node = delta.node;
+        let heartbeat = delta.heartbeat;
+        let status = delta.status;
         self.change(node, |endpoint| {
             endpoint.heart_beat.version = endpoint.heart_beat.version.max(heartbeat);
             endpoint.status = endpoint.status.max(status);

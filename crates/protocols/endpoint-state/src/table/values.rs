@@ -53,8 +53,9 @@ impl Table {
 
     /// Stores a value in the endpoint of `node`. Returns whether it is now the visible value of its key.
     pub(crate) fn put(&mut self, node: PeerId, key: &Key, value: Value) -> Result<bool, EndpointFull> {
-        let (stamp, text, is_covered) =
-            (value.stamp.unwrap_or_default(), Arc::clone(&value.value), self.store_cache.covers(key, &value));
+        let stamp = value.stamp.unwrap_or_default();
+        let text = Arc::clone(&value.value);
+        let is_covered = self.store_cache.covers(key, &value);
         let (interned, value) = self.interner.intern(key, value);
         self.change(node, |endpoint| endpoint.put(interned, value)).unwrap_or(Ok(()))?;
         if !key.is_shared() {

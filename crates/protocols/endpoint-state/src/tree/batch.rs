@@ -121,7 +121,8 @@ impl<S: Spread> State<S> {
     /// Takes as many deltas from the queue of a link as fit into a packet. A delta that fits into no packet is split, and
     /// its rest is added to `remainders`.
     fn next_batch(&self, cx: &mut Context<'_, Self>, link: &mut Link, remainders: &mut Vec<(PeerId, u64)>) -> Vec<Delta> {
-        let (mut batch, mut room) = (Vec::new(), self.config.packet - BATCH_HEADER_SIZE);
+        let mut batch = Vec::new();
+        let mut room = self.config.packet - BATCH_HEADER_SIZE;
         while let Some((node, above)) = link.queue.pop_first() {
             let Some(delta) = self.table.delta(node, above, cx.now) else { continue };
             if let Some(left) = room.checked_sub(delta_size(&delta, 0)) {

@@ -284,7 +284,8 @@ impl Kv {
 
     /// Sends the requests that are due, and reports the writes that are complete or have timed out.
     pub(super) fn advance_writes(&mut self, cx: Cx<'_, '_>) {
-        let (now, mut writes) = (cx.now, std::mem::take(&mut self.acks.writes));
+        let now = cx.now;
+        let mut writes = std::mem::take(&mut self.acks.writes);
         for write in writes.extract_if(.., |write| write.is_done() || now >= write.deadline) {
             cx.notify(Event::Written { id: write.id, safe: write.durability, done: write.is_done() });
         }

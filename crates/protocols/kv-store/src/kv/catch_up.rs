@@ -85,7 +85,8 @@ impl Kv {
     }
 
     fn choose_witnesses(&mut self, cx: Cx<'_, '_>) {
-        let (witnesses, replicas) = (&mut self.catch_up.witnesses, &self.replicas);
+        let witnesses = &mut self.catch_up.witnesses;
+        let replicas = &self.replicas;
         witnesses.retain(|(peer, _)| replicas.is_readable(*peer));
         let skip = |peer| !replicas.is_readable(peer) || witnesses.iter().any(|(witness, _)| *witness == peer);
         for peer in choose(cx.rng, replicas.active(), WITNESSES - witnesses.len(), skip) {

@@ -381,7 +381,9 @@ impl Kv {
         self.saver.save_metadata();
         self.replicas.clear();
         self.discovery.announce();
-        (self.discovery.adopted_at, self.discovery.offer, self.discovery.provisional) = (Some(now), None, false);
+        self.discovery.adopted_at = Some(now);
+        self.discovery.offer = None;
+        self.discovery.provisional = false;
     }
 
     /// Returns the database that was set aside, unless it is a copy: clusters from one image must not have the same id.
@@ -461,7 +463,8 @@ impl Kv {
 
     /// Adopts an empty database. The optional peers that have offered it become replicas without another handshake.
     fn accept_offer(&mut self, cx: Cx<'_, '_>, offer: Origin) {
-        let (offered, role) = (Role::Empty { database: offer.id }, replica(&offer));
+        let offered = Role::Empty { database: offer.id };
+        let role = replica(&offer);
         let witnesses: Vec<PeerId> =
             self.replicas.having(|role| role == offered).filter(|peer| self.is_optional(cx, *peer)).collect();
         self.set_origin(cx.now, offer);

@@ -261,7 +261,8 @@ impl Kv {
         }
         audit.answered = true;
         self.table_mut().clear_doubt(version.key);
-        let (mine, sent) = (self.table().remaining(version.key), theirs.remaining());
+        let mine = self.table().remaining(version.key);
+        let sent = theirs.remaining();
         let at_most = sent.saturating_sub(self.table().transit);
         let at_least = sent.saturating_sub(now.since(pending.since).as_millis() as u64);
         let is_unverified = !self.expiry.unverified.is_empty();

@@ -74,7 +74,8 @@ impl Kv {
     pub fn hand_over(&mut self, cx: &mut Context<'_, Self>, timeout: Duration) {
         self.expire(cx);
         if !self.is_leaving() {
-            let (state, deadline) = (HandoverState::Running, cx.now + timeout.min(Duration::from_secs(365 * 24 * 3600)));
+            let state = HandoverState::Running;
+            let deadline = cx.now + timeout.min(Duration::from_secs(365 * 24 * 3600));
             self.handover = Some(Handover { state, deadline, next_round: cx.now, rounds: 0, proof: Proof::default() });
             self.acks.drop_requests();
             self.discovery.reset_backoff();
@@ -176,7 +177,8 @@ impl Kv {
         let first = peers.partition_point(|peer| *peer < self.me);
         let peer = peers[(first + handover.rounds as usize) % peers.len()];
         handover.rounds += 1;
-        let (rounds, table) = (handover.rounds, self.repair.ledger());
+        let rounds = handover.rounds;
+        let table = self.repair.ledger();
         self.tunnels.send(cx, peer, compare::probe(table));
         for (id, versions) in handover.proof.listing.iter_mut().flat_map(|listing| &mut listing.requests) {
             // An expired entry may have been forgotten on both sides.

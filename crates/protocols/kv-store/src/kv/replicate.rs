@@ -106,7 +106,8 @@ impl Kv {
         let below = Segment::between(ring.offset(self.me), last.0.wrapping_sub(root.0));
         let below = below.filter(|segment| ring.descendants(*segment, self.me).next().is_some());
         for item in items {
-            let (version, expires) = (item.version(), (1..u64::MAX).contains(&item.remaining()));
+            let version = item.version();
+            let expires = (1..u64::MAX).contains(&item.remaining());
             if self.table_mut().insert(item) {
                 if expires {
                     self.expiry.on_update(version, self.repair.ledger().clock.wall());
@@ -205,8 +206,8 @@ impl Kv {
         // Entries that arrive in a full transfer are not new to the other replicas.
         if !self.repair.is_fetching() {
             let is_wanted = |peer: &PeerId| sync.with_any || sync.skipped.contains(peer);
-            let (candidates, mut peers): (Vec<_>, _) =
-                (self.replicas.active().iter().copied().filter(is_wanted).collect(), Vec::new());
+            let candidates: Vec<_> = self.replicas.active().iter().copied().filter(is_wanted).collect();
+            let mut peers = Vec::new();
             Sorted(&candidates).pick(cx.rng, SYNC_FAN_OUT, &|_| false, &mut peers);
             for peer in peers {
                 self.in_repair(cx, |repair, cx| repair.begin(cx, peer));

@@ -48,7 +48,9 @@ impl Transfer {
 
 impl Kv {
     pub(super) fn start_transfer(&mut self, cx: Cx<'_, '_>, donor: PeerId) {
-        (self.transfer.permille, self.transfer.overflowed, self.transfer.active_at) = (0, false, cx.now);
+        self.transfer.permille = 0;
+        self.transfer.overflowed = false;
+        self.transfer.active_at = cx.now;
         self.in_repair(cx, |repair, cx| repair.fetch(cx, donor));
     }
 

@@ -91,7 +91,8 @@ impl Kv {
         if position <= self.saver.persisted() {
             return None;
         }
-        let (id, stamp) = (self.acks.take_ids(1), self.table().last_write(key).map(|write| write.stamp).unwrap_or_default());
+        let id = self.acks.take_ids(1);
+        let stamp = self.table().last_write(key).map(|write| write.stamp).unwrap_or_default();
         self.acks.add(PendingWrite::new(id, position, Vec::new(), cx.now, Ack { nodes: 1, within: DISK_TIMEOUT }));
         self.flush(cx);
         Some(Accepted { id, stamp })
@@ -130,7 +131,10 @@ impl Kv {
         let replaced = mutations.iter().filter_map(|mutation| self.table().version_of(KeyHash::of(&mutation.key)));
         let replaced = replaced.map(|version| version.at).max().unwrap_or_default();
         let version = Version { at: self.table_mut().clock.next(replaced), by: self.me };
-        let (mut versions, mut position, mut burst, mut bulk) = (Vec::new(), 0, 0, None);
+        let mut versions = Vec::new();
+        let mut position = 0;
+        let mut burst = 0;
+        let mut bulk = None;
         for mutation in mutations {
             let ttl = mutation.ttl.map(|ttl| ttl.as_millis() as u64);
             let (key_version, at) = match &mutation.value {
@@ -167,7 +171,9 @@ impl Kv {
         if size > MAX_WRITE {
             return Err(Refused::TooLarge(size));
         }
-        let (table, mut growth, mut keys) = (self.table(), 0, BTreeSet::new());
+        let table = self.table();
+        let mut growth = 0;
+        let mut keys = BTreeSet::new();
         for mutation in mutations {
             let current = table.row(&mutation.key);
             if !keys.insert(&mutation.key) {

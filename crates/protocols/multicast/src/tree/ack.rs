@@ -27,7 +27,9 @@ impl<S: Set> Tree<S> {
         let mut busy = false;
         for i in 0..self.streams.len() {
             let stream = &self.streams[i];
-            let (key, dirty, highest) = (stream.key, stream.dirty, stream.highest());
+            let key = stream.key;
+            let dirty = stream.dirty;
+            let highest = stream.highest();
             if !dirty
                 && stream.neighbours_current
                 && stream.neighbours.iter().all(|neighbour| !neighbour.temporary && neighbour.next > highest)
@@ -79,7 +81,9 @@ impl<S: Set> Tree<S> {
         if let Some(last) = lacks.last() {
             let after = stream.highest() + 1;
             let neighbour = &mut stream.neighbours[neighbour];
-            (neighbour.repaired, neighbour.after, neighbour.credit) = (*last, after, credit - lacks.len());
+            neighbour.repaired = *last;
+            neighbour.after = after;
+            neighbour.credit = credit - lacks.len();
         }
         let has_missing_items = stream.missing().any(|seq| report.has(seq));
         let reply = (has_missing_items && !is_reply).then(|| stream.report());

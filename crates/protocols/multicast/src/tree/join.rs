@@ -77,7 +77,8 @@ impl<S: Set> Tree<S> {
 
     pub(super) fn on_welcome(&mut self, cx: Cx<'_, '_, S>, from: Origin, mut path: Vec<PeerId>) {
         let Some(peer) = from.peer else { return };
-        let (asked, parent) = (self.joined.asked == Some(peer), self.joined.parent() == Some(peer));
+        let asked = self.joined.asked == Some(peer);
+        let parent = self.joined.parent() == Some(peer);
         if !asked && !parent {
             return;
         }

@@ -102,19 +102,25 @@ impl<Item: Wire> Wire for Message<Item> {
         Ok(match input.u8()? {
             DATA => Message::Data(key(input)?, seq(input)?, input.u8()?, Item::decode(input)?),
             REPAIR => {
-                let (key, seq, [hop, left]) = (key(input)?, seq(input)?, input.array()?);
+                let key = key(input)?;
+                let seq = seq(input)?;
+                let [hop, left] = input.array()?;
                 Message::Repair(key, seq, hop, Item::decode(input)?, left)
             }
             SESSION => Message::Session(key(input)?, seq(input)?, input.u32()?, input.u8()?),
             tag @ (REPORT | ANSWER) => {
-                let (key, next, have) = (key(input)?, seq(input)?, input.bytes(MAX_BITMAP)?.to_vec());
+                let key = key(input)?;
+                let next = seq(input)?;
+                let have = input.bytes(MAX_BITMAP)?.to_vec();
                 if have.last() == Some(&0) || u64::MAX - next <= have.len() as u64 * 8 {
                     return Err(Malformed("not a bitmap of a stream"));
                 }
                 Message::Report(key, Report { next, have }, tag == ANSWER)
             }
             NAK => {
-                let (key, seq, [hops, left]) = (key(input)?, seq(input)?, input.array()?);
+                let key = key(input)?;
+                let seq = seq(input)?;
+                let [hops, left] = input.array()?;
                 Message::Nak(key, seq, hops, left)
             }
             JOIN => Message::Join,

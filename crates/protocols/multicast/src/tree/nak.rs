@@ -139,7 +139,8 @@ impl<S: Set> Tree<S> {
         let Some(wait) = self.naks.requests.get_mut(&name).filter(|wait| wait.same_round_until <= cx.now) else { return };
         wait.round += 1;
         let after = Backoff::with_doublings(delay(cx.rng, ask, d), MAX_REQUEST_ROUNDS).delay(wait.round);
-        (wait.due, wait.same_round_until) = (cx.now + after, cx.now + after / 2);
+        wait.due = cx.now + after;
+        wait.same_round_until = cx.now + after / 2;
     }
 
     /// Returns the recipients of requests and repairs.
@@ -195,7 +196,8 @@ impl<S: Set> Tree<S> {
     pub(super) fn begin_sessions(&mut self, cx: Cx<'_, '_, S>) {
         let Repair::Nak { session, .. } = self.config.repair else { return };
         if let Some(i) = self.find(self.own()) {
-            (self.streams[i].sessions_sent, self.streams[i].session) = (0, Some(cx.now + session));
+            self.streams[i].sessions_sent = 0;
+            self.streams[i].session = Some(cx.now + session);
             self.set_delay_timer(cx);
         }
     }
@@ -248,7 +250,8 @@ impl<S: Set> Tree<S> {
             Repair::Nak { .. } => {
                 let stream = &mut self.streams[i];
                 if (is_new || round > stream.round) && key != own && hop < MAX_HOPS {
-                    (stream.round, stream.hop) = (round.max(stream.round), hop);
+                    stream.round = round.max(stream.round);
+                    stream.hop = hop;
                     self.announce(cx, i, from.peer);
                 }
                 self.request_gaps(cx, i);

@@ -68,7 +68,9 @@ pub(crate) struct Neighbour {
 
 impl Neighbour {
     pub(crate) fn new(peer: PeerId) -> Neighbour {
-        let (next, stall_threshold, credit) = (1, 1, MAX_CREDIT);
+        let next = 1;
+        let stall_threshold = 1;
+        let credit = MAX_CREDIT;
         Neighbour {
             peer,
             temporary: false,
@@ -90,7 +92,8 @@ impl Neighbour {
         if previous != current {
             let newly_acked = (current.0 + u64::from(current.1)).saturating_sub(previous.0 + u64::from(previous.1));
             self.credit = (newly_acked.saturating_mul(CREDIT_PER_ITEM) as usize).saturating_add(self.credit).min(MAX_CREDIT);
-            (self.unchanged_reports, self.stall_threshold) = (0, 1);
+            self.unchanged_reports = 0;
+            self.stall_threshold = 1;
         } else {
             self.unchanged_reports += 1;
         }
@@ -100,7 +103,8 @@ impl Neighbour {
             // On a slow link, reports stay unchanged until the first repair arrives, so the threshold backs off.
             self.stall_threshold = if lost { 1 } else { (self.stall_threshold * 2).min(MAX_STALL_THRESHOLD) };
         }
-        (self.next, self.silent) = (report.next, 0);
+        self.next = report.next;
+        self.silent = 0;
         self.repaired
     }
 }
@@ -130,7 +134,8 @@ pub(crate) struct Stream<Id> {
 
 impl<Id: Copy> Stream<Id> {
     pub(crate) fn new(key: Key) -> Self {
-        let (window, neighbours) = (VecDeque::new(), Vec::new());
+        let window = VecDeque::new();
+        let neighbours = Vec::new();
         Stream {
             key,
             hop: 1,

@@ -169,7 +169,8 @@ impl Turn {
         }
         let round_trip_ms = u16::try_from(now.since(self.first_probe).as_millis()).unwrap_or(u16::MAX);
         self.round_trip_ms = self.round_trip_ms.min(round_trip_ms);
-        (self.stage, self.probes) = (Stage::Queued, 0);
+        self.stage = Stage::Queued;
+        self.probes = 0;
         Step::Queue(self.deadline.monotonic)
     }
 
@@ -223,7 +224,8 @@ impl Turn {
         else {
             return self.stop_sending(Outcome::Skipped);
         };
-        (self.stage, self.cancel_attempts) = (Stage::Probing, Some(attempts));
+        self.stage = Stage::Probing;
+        self.cancel_attempts = Some(attempts);
         Step::Wait(self.deadline.monotonic.min(now + retry_delay(attempts)))
     }
 

@@ -109,7 +109,8 @@ async fn join_unrecorded(node: &Node, seed: SocketAddr) -> Result<()> {
 
 /// Starts an agent that joins `nodes`. Returns it with the time that the join took, in milliseconds.
 async fn start_agent(workspace: &Workspace, nodes: &[Node]) -> Result<(Child, f64)> {
-    let (start, seed) = (Instant::now(), nodes[0].local_addr().to_string());
+    let start = Instant::now();
+    let seed = nodes[0].local_addr().to_string();
     let child = Child::start(workspace.agent(NAME)?.args(["--bind", "127.0.0.1:0", "--join", &seed, "--log", "warn"]))?;
     let converged = async {
         loop {

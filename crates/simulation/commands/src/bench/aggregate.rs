@@ -73,7 +73,8 @@ async fn on_sockets(options: &AggregateOptions) -> Result<Sockets> {
         node.aggregate().set("load", f64::from(rng.below(800)) / 100.0).await?;
     }
     cluster.join(TIMEOUT).await;
-    let (mut queries, mut events) = (Vec::new(), Vec::new());
+    let mut queries = Vec::new();
+    let mut events = Vec::new();
     for _ in 0..options.trials {
         bar.inc(1);
         let node = &cluster.nodes[rng.below(LOOPBACK_NODES) as usize];

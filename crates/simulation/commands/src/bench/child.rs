@@ -17,7 +17,8 @@ const PORTS: Range<u32> = 24_000..32_000;
 /// Runs `work` on a new runtime. A signal that would end the process cancels it instead, which drops its children.
 pub(super) fn interruptible<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
     crate::runtime()?.block_on(async {
-        let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+        let mut interrupt = signal(SignalKind::interrupt())?;
+        let mut terminate = signal(SignalKind::terminate())?;
         let mut hangup = signal(SignalKind::hangup())?;
         tokio::select! {
             biased;

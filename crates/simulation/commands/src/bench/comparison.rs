@@ -81,7 +81,8 @@ impl Comparison {
 
     /// Returns the spread of each measurement for both systems, and the ratio of their medians.
     pub(super) fn json(&self) -> Value {
-        let (ours, theirs) = (Summary::of(&self.ours), Summary::of(&self.theirs));
+        let ours = Summary::of(&self.ours);
+        let theirs = Summary::of(&self.theirs);
         let peer = self.peer.as_ref().map(|peer| {
             let ratios = ours.rows().iter().map(|(name, _)| (name.clone(), json!(ratio(&ours, &theirs, name))));
             json!({ "name": peer.name, "version": peer.version, "figures": theirs, "ratios": ratios.collect::<Map<_, _>>() })

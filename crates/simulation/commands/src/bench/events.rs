@@ -162,7 +162,8 @@ async fn measure(options: &BenchEventsOptions) -> Result<Report> {
         agent.runtime_handle.spawn(unconstrained(Arc::clone(agent).listen(agent.node.events(), ids.clone())));
     }
     let interval = Duration::from_secs(1) * u32::from(options.agents) / options.rate;
-    let (start, bar) = (Instant::now(), progress(options.span.as_secs(), "seconds"));
+    let start = Instant::now();
+    let bar = progress(options.span.as_secs(), "seconds");
     let end = start + options.span;
     let send_events = |(i, agent): (u32, &Arc<Agent>)| {
         let first = start + interval * i / u32::from(options.agents);
@@ -189,14 +190,17 @@ fn sent(agents: &[Arc<Agent>]) -> u64 {
 
 /// Waits until every agent has delivered every event, or until deliveries stop.
 async fn wait_for_delivery(agents: &[Arc<Agent>]) -> Result<()> {
-    let (sent, mut before, mut since) = (sent(agents), Vec::new(), Instant::now());
+    let sent = sent(agents);
+    let mut before = Vec::new();
+    let mut since = Instant::now();
     loop {
         let now: Vec<u64> = agents.iter().map(|agent| agent.delivered()).collect();
         if now.iter().all(|delivered| *delivered >= sent) || since.elapsed() >= DELIVERY_TIMEOUT {
             return Ok(());
         }
         if now != before {
-            (before, since) = (now, Instant::now());
+            before = now;
+            since = Instant::now();
         }
         for agent in agents {
             ensure!(agent.node.is_running(), "{} has stopped", agent.node.name());
@@ -209,7 +213,8 @@ impl Report {
     fn of(options: &BenchEventsOptions, seconds: f64, agents: &[Arc<Agent>]) -> Report {
         let sent = sent(agents);
         let row = |agent: &Arc<Agent>| {
-            let (delivered, counts) = (agent.delivered(), agent.counts());
+            let delivered = agent.delivered();
+            let counts = agent.counts();
             let repeated = counts.received.iter().map(|received| received.repeated).sum();
             let missed = sent.saturating_sub(delivered);
             Row { agent: agent.node.name().into(), sent: counts.sent, delivered, missed, repeated, unseen: counts.unseen }

@@ -78,7 +78,8 @@ async fn start(name: &str, dir: &Path, seed: Option<&Node>) -> Result<Node> {
 
 async fn measure(entries: u64, dir: &Path) -> Result<Figures> {
     let a = start("a", dir, None).await?;
-    let (b, c) = (start("b", dir, Some(&a)).await?, start("c", dir, Some(&a)).await?);
+    let b = start("b", dir, Some(&a)).await?;
+    let c = start("c", dir, Some(&a)).await?;
     for node in [&a, &b, &c] {
         ensure!(node.kv().ready(BASE_TIMEOUT).await?, "a node's key-value store did not become ready");
     }
@@ -103,12 +104,15 @@ async fn measure(entries: u64, dir: &Path) -> Result<Figures> {
 
 /// Times individual writes. Returns the latencies of visibility on `b`, of the acknowledgement on `a`, and of a plain disk sync.
 async fn time_single_writes(a: &Node, b: &Node, dir: &Path) -> Result<(Vec<f64>, Vec<f64>, Vec<f64>)> {
-    let (mut seen, mut acknowledged, mut synced) = (Vec::new(), Vec::new(), Vec::new());
+    let mut seen = Vec::new();
+    let mut acknowledged = Vec::new();
+    let mut synced = Vec::new();
     let mut watch = b.kv().watch("timed/", None).await?;
     let mut file = File::create(dir.join("sync"))?;
     let bar = progress(TIMED_WRITES.into(), "writes");
     for i in 0..TIMED_WRITES {
-        let (key, start) = (format!("timed/{i}"), Instant::now());
+        let key = format!("timed/{i}");
+        let start = Instant::now();
         let millis = || start.elapsed().as_secs_f64() * 1e3;
         let put = async { a.kv().put(&key, VALUE).await.map(|_| millis()) };
         let visible = async {
@@ -134,10 +138,12 @@ async fn time_single_writes(a: &Node, b: &Node, dir: &Path) -> Result<(Vec<f64>,
 
 /// Writes `entries` entries in batches. Returns the entries per second, measured until all replicas have converged.
 async fn write_in_bulk(a: &Node, others: &[&Node], entries: u64) -> Result<f64> {
-    let (bar, start) = (progress(entries, "entries"), Instant::now());
+    let bar = progress(entries, "entries");
+    let start = Instant::now();
     let writers: Vec<_> = (0..WRITERS)
         .map(|writer| {
-            let (a, bar) = (a.clone(), bar.clone());
+            let a = a.clone();
+            let bar = bar.clone();
             tokio::spawn(async move {
                 for first in (writer * BATCH_SIZE..entries).step_by((WRITERS * BATCH_SIZE) as usize) {
                     let keys = first..(first + BATCH_SIZE).min(entries);
@@ -164,7 +170,8 @@ async fn write_in_bulk(a: &Node, others: &[&Node], entries: u64) -> Result<f64> 
 
 /// Bootstraps an empty node. Returns the seconds until it has persisted everything, and its request latency during that time.
 async fn bootstrap(dir: &Path, a: &Node, entries: u64) -> Result<(f64, Spread)> {
-    let (bar, started_at) = (progress(1000, "bootstrap"), Instant::now());
+    let bar = progress(1000, "bootstrap");
+    let started_at = Instant::now();
     let node = start("d", dir, Some(a)).await?;
     let mut waits = Vec::new();
     loop {

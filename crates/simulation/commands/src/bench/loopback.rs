@@ -80,9 +80,11 @@ impl Loopback {
 
     /// Joins all nodes through the first. Returns the milliseconds until membership has converged.
     pub(super) async fn join(&self, timeout: Duration) -> f64 {
-        let (start, seed) = (Instant::now(), self.nodes[0].local_addr().to_string());
+        let start = Instant::now();
+        let seed = self.nodes[0].local_addr().to_string();
         for node in &self.nodes[1..] {
-            let (node, seed) = (node.clone(), seed.clone());
+            let node = node.clone();
+            let seed = seed.clone();
             tokio::spawn(async move { node.join([seed]).await });
         }
         let pairs = self.nodes.len() * (self.nodes.len() - 1);
@@ -91,7 +93,9 @@ impl Loopback {
 
     /// Leaves the cluster idle for `span` and returns its traffic.
     pub(super) async fn idle(&self, span: Duration) -> Idle {
-        let (start, bytes, packets) = (Instant::now(), self.bytes(), self.packets());
+        let start = Instant::now();
+        let bytes = self.bytes();
+        let packets = self.packets();
         sleep(span).await;
         Idle {
             bytes: (self.bytes() - bytes) as f64,

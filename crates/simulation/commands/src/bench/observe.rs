@@ -45,14 +45,16 @@ pub(super) fn observe(options: &ObserveBenchOptions, format: Format) -> Result<E
 
 async fn measure(options: &ObserveBenchOptions) -> Result<(f64, f64)> {
     let ack = fixture::ack(options.endpoints.into(), options.tokens.into());
-    let (mut nodes, mut hosts) = (JoinSet::new(), Vec::new());
+    let mut nodes = JoinSet::new();
+    let mut hosts = Vec::new();
     for _ in 0..NODES {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         hosts.push(listener.local_addr()?.to_string());
         nodes.spawn(fixture::serve(listener, ack.clone()));
     }
     let (target, bar) = (format!("cassandra://{}", hosts.join(",")), progress(options.trials.into(), "trials"));
-    let (mut times, mut memory) = (Vec::new(), 0.0_f64);
+    let mut times = Vec::new();
+    let mut memory = 0.0_f64;
     for _ in 0..options.trials {
         let (first_view, peak) = trial(&target, options.endpoints.into()).await?;
         times.push(first_view.as_secs_f64() * 1e3);

@@ -34,14 +34,16 @@ struct Report {
 
 /// Runs `bench ring`. Exits 1 if a bound is exceeded.
 pub(crate) fn ring(options: &RingBenchOptions, format: Format) -> Result<ExitCode> {
-    let (computed_ms_100, computed_ms_1000) = (cpu_ms_per_join(100)?, cpu_ms_per_join(1000)?);
+    let computed_ms_100 = cpu_ms_per_join(100)?;
+    let computed_ms_1000 = cpu_ms_per_join(1000)?;
     let [forwarded_us, fixed_us] = crate::runtime()?.block_on(forward::medians())?;
     let bar = progress(2 * u64::from(options.trials), "switches");
     let switched = |loss_ppm| {
         let options = Options { nodes: options.nodes, switches: options.trials, loss_ppm, seed: options.seed };
         switches(&options, &mut || bar.inc(1))
     };
-    let (switched_ms, lossy_switched_ms) = (switched(0), switched(LOSS_PPM));
+    let switched_ms = switched(0);
+    let lossy_switched_ms = switched(LOSS_PPM);
     bar.finish_and_clear();
     let nodes = options.nodes;
     let bounds = [

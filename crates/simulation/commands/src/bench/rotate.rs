@@ -55,9 +55,11 @@ async fn measure(options: &RotateBenchOptions) -> Result<Figures> {
     let names: Vec<String> = (0..options.agents.into()).map(name).collect();
     let agents = start(&names, &options.profile).await?;
     let cluster = Cluster { workspace: &agents.workspace, names: &names };
-    let (delivered, suspicions) = (cluster.total(DELIVERED).await?, cluster.total(SUSPICIONS).await?);
+    let delivered = cluster.total(DELIVERED).await?;
+    let suspicions = cluster.total(SUSPICIONS).await?;
 
-    let ((stop, stopped), load_start) = (watch::channel(false), Instant::now());
+    let (stop, stopped) = watch::channel(false);
+    let load_start = Instant::now();
     let rotation = async {
         sleep(MARGIN).await;
         let elapsed = cluster.rotate().await?;
@@ -70,7 +72,8 @@ async fn measure(options: &RotateBenchOptions) -> Result<Figures> {
     let events_sent: u64 = sent.iter().sum();
     let events_per_s = events_sent as f64 / load_start.elapsed().as_secs_f64();
 
-    let (expected, start) = (delivered + events_sent * u64::from(options.agents), Instant::now());
+    let expected = delivered + events_sent * u64::from(options.agents);
+    let start = Instant::now();
     while cluster.total(DELIVERED).await? < expected && start.elapsed() < TIMEOUT {
         sleep(POLL_INTERVAL).await;
     }
@@ -136,7 +139,8 @@ impl Cluster<'_> {
 
     /// Sends one agent's share of `rate` events a second until `stopped` changes. Returns their number.
     async fn send_events(&self, index: u16, rate: u32, mut stopped: watch::Receiver<bool>) -> Result<u64> {
-        let (gap, mut sent) = (Duration::from_secs(1) / rate, 0);
+        let gap = Duration::from_secs(1) / rate;
+        let mut sent = 0;
         let mut ticks = interval_at(Instant::now() + gap * u32::from(index), gap * self.names.len() as u32);
         loop {
             tokio::select! {
@@ -153,7 +157,8 @@ impl Cluster<'_> {
     async fn rotate(&self) -> Result<Duration> {
         let mut command = self.workspace.bruit()?;
         command.args(["keys", "rotate", "--out", "new.key"]).env("BRUIT_AGENT", self.workspace.socket(&self.names[0]));
-        let (start, mut child) = (Instant::now(), Child::start(command.stdout(Stdio::null()))?);
+        let start = Instant::now();
+        let mut child = Child::start(command.stdout(Stdio::null()))?;
         loop {
             if let Some(status) = child.exit_status() {
                 ensure!(status.success(), "`bruit keys rotate` ended with {status}");
@@ -165,7 +170,8 @@ impl Cluster<'_> {
     }
 
     async fn count_with_other_keys(&self) -> Result<usize> {
-        let (new, mut count) = (bruit::read_keys(self.workspace.path().join("new.key"))?.primary_id().to_string(), 0);
+        let new = bruit::read_keys(self.workspace.path().join("new.key"))?.primary_id().to_string();
+        let mut count = 0;
         for name in self.names {
             let used: Value = serde_json::from_slice(&self.workspace.api(name).await?.get("/v1/keys").await?)?;
             count += usize::from(used["keys"] != json!([new]));

@@ -145,7 +145,8 @@ impl Trial {
 
     async fn events(&mut self, events: u32, idle: &Usage) -> Result<()> {
         self.cluster.log_events().await?;
-        let (mut times, mut bytes) = (Vec::new(), Vec::new());
+        let mut times = Vec::new();
+        let mut bytes = Vec::new();
         for _ in 0..events {
             let before = self.cluster.meter.read()?;
             times.push(self.cluster.broadcast().await?);

@@ -106,7 +106,8 @@ async fn throughput(cluster: &Cluster, span: Duration, sample: &mut Sample) -> R
 ///
 /// The time includes at least one round of queries to all agents, so the duration of such a round is recorded too.
 async fn failed_checks(cluster: &mut Cluster, sample: &mut Sample) -> Result<()> {
-    let (mut times, mut rounds) = (Vec::new(), Vec::new());
+    let mut times = Vec::new();
+    let mut rounds = Vec::new();
     for _ in 0..FAILURES {
         sleep(FAILURE_PAUSE).await;
         let start = Instant::now();

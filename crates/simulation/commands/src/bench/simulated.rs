@@ -32,7 +32,8 @@ fn clusters_that_fit(nodes: u32) -> usize {
     let Ok(free) = process::free() else { return usize::MAX };
     let need = u64::from(nodes).pow(2) * BYTES_PER_MEMBER;
     if need > free {
-        let (need, free) = (need as f64 / 1e9, free as f64 / 1e9);
+        let need = need as f64 / 1e9;
+        let free = free as f64 / 1e9;
         output::usage_error(&format!("{nodes} agents would need about {need:.1} GB of memory, but {free:.1} GB are free"));
     }
     (free / need) as usize
@@ -41,7 +42,8 @@ fn clusters_that_fit(nodes: u32) -> usize {
 /// Runs `bench stack`.
 pub(crate) fn stack(options: &StackOptions, format: Format) -> ExitCode {
     let &StackOptions { nodes, trials, seed, events, .. } = options;
-    let (links, values) = (links(&options.network), options.values.clone());
+    let links = links(&options.network);
+    let values = options.values.clone();
     let threads = output::threads().min(clusters_that_fit(nodes));
     let bar = progress(stack::STEPS * u64::from(trials), "steps");
     let summary =
@@ -95,14 +97,16 @@ pub(crate) fn scale(options: &ScaleOptions, format: Format) -> ExitCode {
         println!("{} simulated agents, {}, restarted in {} batches", options.nodes, describe(&options.network), options.batches);
     }
     let bar = progress(4, "phases");
-    let (ticking, mut shown) = (bar.clone(), Duration::ZERO);
+    let ticking = bar.clone();
+    let mut shown = Duration::ZERO;
     let on_tick = Box::new(move |now: Duration| {
         if now >= shown + Duration::from_millis(10) {
             shown = now;
             ticking.set_message(format!("{:.2} virtual seconds", now.as_secs_f64()));
         }
     });
-    let (nodes, baseline) = (f64::from(options.nodes), process::resident().ok());
+    let nodes = f64::from(options.nodes);
+    let baseline = process::resident().ok();
     let mut cluster = Cluster::new(options.nodes, options.seed, links(&options.network), on_tick);
     let mut measure = |phase, run: &dyn Fn(&mut Cluster) -> Phase| {
         let start = process::cpu_of_thread();

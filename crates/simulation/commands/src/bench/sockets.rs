@@ -84,7 +84,8 @@ impl Bench {
 
     async fn join(&mut self, trial: &mut Trial) {
         let seed = &self.cluster.nodes[0];
-        let (all, from_seed) = (self.cluster.bytes(), seed.traffic().bytes_out());
+        let all = self.cluster.bytes();
+        let from_seed = seed.traffic().bytes_out();
         trial.join_all_ms = self.cluster.join(TIMEOUT).await;
         trial.join_bytes = (self.cluster.bytes() - all) as f64;
         trial.seed_share = 100.0 * (seed.traffic().bytes_out() - from_seed) as f64 / trial.join_bytes;
@@ -140,7 +141,8 @@ impl Bench {
         }
         sleep(PARTITION_DURATION).await;
         self.cluster.nodes[0].faults().partition(Partition::Nobody).await?;
-        let (before, start) = (self.stream_bytes(0), Instant::now());
+        let before = self.stream_bytes(0);
+        let start = Instant::now();
         let last = self.cluster.nodes.len() - 1;
         while self.digest(0).await? != self.digest(last).await? && start.elapsed() < TIMEOUT {
             sleep(POLL_INTERVAL).await;

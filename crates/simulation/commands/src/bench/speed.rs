@@ -124,7 +124,8 @@ fn push(options: &LabOptions) -> Result<Push> {
     let nodes = options.nodes.unwrap_or(1_000_000);
     let (events, wall_s, bytes, known) = timed(|| Simulated::new(nodes, options.seed))?;
     let (hand_events, hand_s, hand_bytes, _) = timed(|| Baseline::new(nodes, options.seed))?;
-    let (rate, baseline_rate) = (events as f64 / wall_s, hand_events as f64 / hand_s);
+    let rate = events as f64 / wall_s;
+    let baseline_rate = hand_events as f64 / hand_s;
     Ok(Push {
         nodes,
         reached: known as f64 / f64::from(nodes),
@@ -145,12 +146,14 @@ fn quiet(options: &LabOptions) -> Result<IdleSwim> {
     cluster.run(WARM_UP);
     let steps = (options.span.as_secs()).max(1);
     let bar = progress(steps, "virtual seconds");
-    let (start, mut events) = (Instant::now(), 0);
+    let start = Instant::now();
+    let mut events = 0;
     for _ in 0..steps {
         events += cluster.run(PROGRESS_STEP);
         bar.inc(1);
     }
-    let (wall_s, virtual_s) = (start.elapsed().as_secs_f64(), steps as f64);
+    let wall_s = start.elapsed().as_secs_f64();
+    let virtual_s = steps as f64;
     let bytes = process::resident()?.saturating_sub(before);
     Ok(IdleSwim {
         nodes,

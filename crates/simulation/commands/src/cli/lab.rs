@@ -184,7 +184,8 @@ impl WorldOptions {
     /// Returns the environment that these options describe.
     pub(crate) fn environment(&self) -> Environment {
         let WorldOptions { loss, crash, churn: Churn(churn_ppm), cut, latency, seed, .. } = *self;
-        let (nodes, horizon) = (self.nodes.unwrap_or(1000), self.horizon.unwrap_or(Experiment::HORIZON));
+        let nodes = self.nodes.unwrap_or(1000);
+        let horizon = self.horizon.unwrap_or(Experiment::HORIZON);
         Environment {
             experiment: Experiment { nodes, seed, loss_ppm: loss.0, crash, churn_ppm, cut, latency, horizon },
             topology: self.topology.clone(),

@@ -74,7 +74,8 @@ impl Cluster {
     pub(super) fn empty(observer: Observer, spread: Spread, membership: Membership, ring: bool) -> Cluster {
         let state = StateConfig { detector: Detector::Both, every: ROUND, ..StateConfig::default() };
         let core = CoreConfig { spread, ..CoreConfig::default() };
-        let (state, aggregate) = (state.into(), Arc::default());
+        let state = state.into();
+        let aggregate = Arc::default();
         Cluster {
             slots: Vec::new(),
             observer,
@@ -165,7 +166,9 @@ impl Cluster {
         let mut average = node.aggregate().watch(Query::of(LOAD)?).await?;
         // Every node holds the standing query until it stops, so that it continues on both sides of a partition.
         tokio::spawn(async move { while average.next().await.is_some() {} });
-        let (observer, watched, source) = (self.observer.clone(), node.clone(), bruit_observer::Observer::source(&node));
+        let observer = self.observer.clone();
+        let watched = node.clone();
+        let source = bruit_observer::Observer::source(&node);
         self.observer.watch(Watched::running(&node));
         tokio::spawn(async move { observer.follow(&watched, source, |_| {}).await });
         slot.process = Some(Process { events: node.events(), node, paused: None, joining: None, leaving: None });

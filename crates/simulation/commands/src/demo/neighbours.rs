@@ -33,7 +33,8 @@ impl Neighbours {
     pub(super) fn is_connected(&self) -> (bool, String) {
         let all = self.links.len();
         let degrees = || self.links.values().map(BTreeSet::len);
-        let (min, max) = (degrees().min().unwrap_or_default(), degrees().max().unwrap_or_default());
+        let min = degrees().min().unwrap_or_default();
+        let max = degrees().max().unwrap_or_default();
         let component_size = self.component_size();
         let none_isolated = min > 0 || all == 1;
         (

@@ -23,7 +23,8 @@ pub(super) struct StatusCounts {
 impl StatusCounts {
     /// Summarises the entries for the node `name` in the other nodes' views.
     pub(super) fn by<'a>(views: impl Iterator<Item = &'a View>, name: &str) -> StatusCounts {
-        let (mut seen, id) = (StatusCounts::default(), PeerId::named(name));
+        let mut seen = StatusCounts::default();
+        let id = PeerId::named(name);
         for view in views {
             let Some(entry) = view.get(&id) else {
                 seen.unknown += 1;

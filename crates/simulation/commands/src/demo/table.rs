@@ -118,7 +118,8 @@ impl Table {
 
     async fn handle_key(&mut self, key: KeyCode) {
         let Some((node, _)) = self.nodes.get(self.selected) else { return };
-        let (name, last) = (node.name.clone(), self.nodes.len() - 1);
+        let name = node.name.clone();
+        let last = self.nodes.len() - 1;
         let command = match key {
             KeyCode::Left => return self.selected = self.selected.saturating_sub(1),
             KeyCode::Right => return self.selected = (self.selected + 1).min(last),
@@ -167,7 +168,8 @@ impl Table {
         }
         let watched = self.observer.watched_nodes();
         let views = self.observer.views(&watched).await;
-        let (mut nodes, mut changed) = (Vec::new(), BTreeMap::<String, Vec<String>>::new());
+        let mut nodes = Vec::new();
+        let mut changed = BTreeMap::<String, Vec<String>>::new();
         for (i, one) in watched.into_iter().enumerate() {
             let others = views.iter().enumerate().filter(|(j, _)| *j != i).filter_map(|(_, view)| view.as_ref());
             let seen = StatusCounts::by(others, &one.name);

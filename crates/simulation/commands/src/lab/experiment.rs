@@ -72,7 +72,8 @@ pub(crate) fn run(options: &RunOptions, format: Format) -> Result<ExitCode> {
     let setup = options.setup.as_ref().expect("clap requires a setup if there is no subcommand");
     let environment = options.world.environment();
     let run = validate(std::slice::from_ref(setup), &environment, options.links)?.remove(0);
-    let (Prepared { setup, runnable, experiment }, mut hash) = (&run, None);
+    let Prepared { setup, runnable, experiment } = &run;
+    let mut hash = None;
     let (outcome, traffic) = environment.horizon.run_links(runnable, setup, experiment, |round, so_far| {
         hash = so_far;
         if options.step {
@@ -114,7 +115,8 @@ pub(crate) fn compare(setups: &[Setup], environment: &Environment, links: bool, 
         let origin = if environment.experiment.has_root_crash() { "  origin sent" } else { "" };
         println!("{:width$}  residue  traffic messages    bytes  wasted    t50    t99   last cycles{origin}{error}", "");
     }
-    let (mut cut_off, mut topologies) = (Vec::new(), Vec::new());
+    let mut cut_off = Vec::new();
+    let mut topologies = Vec::new();
     for (run, name) in runs.iter().zip(&names) {
         let (outcome, traffic) = environment.horizon.run_links(&run.runnable, &run.setup, &run.experiment, |_, _| {});
         cut_off.extend(cut_off_note(&outcome).map(|note| (name, note)));
@@ -176,7 +178,8 @@ fn line(round: &Round) -> String {
     let live = u64::from(round.live());
     let width = live.to_string().len();
     let cells = |nodes: u32| (u64::from(nodes) * BAR_WIDTH / live) as usize;
-    let (removed_to, know_to) = (cells(removed), cells(round.informed()));
+    let removed_to = cells(removed);
+    let know_to = cells(round.informed());
     let bar = ["=".repeat(removed_to), "#".repeat(know_to - removed_to), ".".repeat(BAR_WIDTH as usize - know_to)].concat();
     let states = format!("{susceptible:>width$} susceptible {infective:>width$} infective {removed:>width$} removed");
     let error = error.map_or(String::new(), |error| format!(", off by {}", percent(error)));
@@ -238,7 +241,8 @@ fn cut_off_note(outcome: &Outcome) -> Option<String> {
 fn columns(outcome: &Outcome, estimates: bool) -> String {
     let Outcome { residue, traffic, messages, wasted, found, t50, t99, last, error, cycles, over, .. } = *outcome;
     let error = if estimates { format!(" {:>8}", error.map_or("-".into(), percent)) } else { String::new() };
-    let ([t50, t99, last], open) = ([t50, t99, Some(last)].map(format_cycles), if over { "" } else { ", unfinished" });
+    let [t50, t99, last] = [t50, t99, Some(last)].map(format_cycles);
+    let open = if over { "" } else { ", unfinished" };
     let found = if found > 0.0 { format!(", {found:.5} by anti-entropy") } else { String::new() };
     let origin = outcome.origin_copies.map_or(String::new(), |copies| format!(" {:>12}", format_copies(copies)));
     let costs = format!("{traffic:>8.3} {messages:>8.3} {:>8} {wasted:>7.3}", format_bytes(outcome));

@@ -102,7 +102,8 @@ fn estimate(nodes: u32, trial: u32, growth: Growth, simulate: &dyn Fn(u32)) -> O
     let bytes = match growth {
         Growth::Linear => per_node(trial)?,
         Growth::Quadratic => {
-            let (half, full) = (per_node(trial / 2)?, per_node(trial)?);
+            let half = per_node(trial / 2)?;
+            let full = per_node(trial)?;
             full + (full - half).max(0.0) * f64::from(nodes.saturating_sub(trial)) / f64::from(trial - trial / 2)
         }
     };

@@ -49,7 +49,8 @@ fn command(setup: &Setup) -> String {
         Protocol::Plumtree { passive } => format!("plumtree --passive {passive}"),
         Protocol::Cyclon => "cyclon".into(),
     };
-    let (fail, loss) = (Share(fail_ppm), Share(loss_ppm));
+    let fail = Share(fail_ppm);
+    let loss = Share(loss_ppm);
     format!(
         "bruit lab run {protocol} --nodes {nodes} --fail {fail} --items {items} --loss {loss} --cycles {settle} --seed {seed}"
     )

@@ -113,7 +113,8 @@ fn summary(name: &str, paper: &Paper) -> serde_json::Value {
 
 fn summary_lines(name: &str, paper: &Paper) -> Vec<String> {
     let missed: Vec<Verdict> = paper.verdicts.iter().filter(|verdict| !verdict.ok).cloned().collect();
-    let (all, ok) = (paper.verdicts.len(), if paper.holds() { "ok" } else { "MISSED" });
+    let all = paper.verdicts.len();
+    let ok = if paper.holds() { "ok" } else { "MISSED" };
     let mut lines = vec![format!("{name:<20} {:>3} of {all:>3}  {ok:<6}  {}", all - missed.len(), paper.source)];
     lines.extend(verdict_lines(&missed, "  ", None));
     lines

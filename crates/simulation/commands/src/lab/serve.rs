@@ -42,7 +42,8 @@ pub(crate) fn run(options: &ServeOptions, format: Format) -> Result<ExitCode> {
         let (server, at) = Server::at(wanted, router).await.with_context(|| format!("cannot serve the page at {wanted}"))?;
         let page = format!("http://{at}/");
         format.print(&json!({ "page": page }), || println!("page {page}"));
-        let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+        let mut interrupt = signal(SignalKind::interrupt())?;
+        let mut terminate = signal(SignalKind::terminate())?;
         tokio::select! {
             _ = interrupt.recv() => {}
             _ = terminate.recv() => {}

@@ -40,7 +40,8 @@ pub(crate) fn run(options: &SweepOptions, format: Format) -> Result<ExitCode> {
 
 /// Creates the sweep and loads its edge lists, or exits with a usage error.
 fn create(options: &SweepOptions) -> Result<Sweep> {
-    let (environment, mut lists) = (options.world.environment(), EdgeLists::default());
+    let environment = options.world.environment();
+    let mut lists = EdgeLists::default();
     let axis = |key: &str| options.vary.iter().find(|axis| axis.key == key);
     let setups: Vec<Setup> = options.setup.iter().map(|setup| with_topology(setup, &environment)).collect();
     let varied = axis(Setup::TOPOLOGY).into_iter().flat_map(|axis| axis.values.clone());
@@ -94,7 +95,8 @@ pub(super) fn bad_file(error: &anyhow::Error) -> ExitCode {
 /// Executes the runs, and writes each row as it completes.
 fn execute(sweep: &Sweep, runs: &[u64], threads: usize, mut write: impl FnMut(Row) -> Result<()>) -> Result<()> {
     let bar = progress(runs.len() as u64, "runs");
-    let (mut result, mut cut_off) = (Ok(()), 0);
+    let mut result = Ok(());
+    let mut cut_off = 0;
     sweep.run(runs, threads, |row| {
         cut_off += u64::from(!row.over);
         result = write(row);

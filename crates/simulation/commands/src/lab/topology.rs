@@ -70,10 +70,12 @@ fn contents(path: &str) -> Result<Vec<u8>> {
         ErrorKind::NotFound => anyhow!("there is no such file, and it is not one of {}", Model::ALL.map(Model::name).join(", ")),
         _ => error.into(),
     })?;
-    let (limit, mut bytes) = (EdgeList::MAX_BYTES as u64, Vec::new());
+    let limit = EdgeList::MAX_BYTES as u64;
+    let mut bytes = Vec::new();
     let length = file.metadata()?.len();
     ensure!(length <= limit, "the file is larger than the limit of {} MiB", limit >> 20);
-    let (need, free) = (length * PARSE_BYTES_PER_BYTE, process::free().unwrap_or(u64::MAX));
+    let need = length * PARSE_BYTES_PER_BYTE;
+    let free = process::free().unwrap_or(u64::MAX);
     ensure!(need <= free, "it would need about {} MiB of memory, but {} MiB are free", need >> 20, free >> 20);
     // A pipe has no length. The extra byte lets the parser detect that it exceeds the limit.
     file.take(limit + 1).read_to_end(&mut bytes)?;
@@ -102,7 +104,8 @@ pub(crate) struct Prepared {
 /// Loads the topology of each setup and validates it, or exits with a usage error. All setups get the same number of nodes.
 pub(crate) fn prepare(setups: &[Setup], environment: &Environment) -> Result<Vec<Prepared>> {
     let mut setups: Vec<Setup> = setups.iter().map(|setup| with_topology(setup, environment)).collect();
-    let (mut lists, mut file_nodes) = (EdgeLists::default(), None);
+    let mut lists = EdgeLists::default();
+    let mut file_nodes = None;
     for setup in &mut setups {
         let Some(nodes) = lists.resolve(setup)? else { continue };
         if let Some(other) = file_nodes.replace(nodes).filter(|other| *other != nodes) {

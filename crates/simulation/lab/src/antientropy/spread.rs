@@ -46,12 +46,14 @@ pub fn run(config: &Config, setup: Setup) -> Result<Metrics, Invalid> {
     cycles.measure_bytes();
     cycles.set_loss(setup.loss_ppm);
     let origin = (setup.seed % u64::from(setup.nodes)) as u32;
-    let (new, n) = (setup.items, f64::from(setup.nodes));
+    let new = setup.items;
+    let n = f64::from(setup.nodes);
     cycles.command(origin, |node, _| node.ledger_mut().insert(item(new, new + 1)));
     while holders(&cycles, new) < setup.nodes && cycles.cycle() < MAX_CYCLES {
         cycles.step();
     }
-    let (last, spread) = (cycles.cycle(), cycles.stats());
+    let last = cycles.cycle();
+    let spread = cycles.stats();
     (0..setup.after).for_each(|_| cycles.step());
     let idle = f64::from(setup.after.max(1)) * n;
     Ok(Metrics {

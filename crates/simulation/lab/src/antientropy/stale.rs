@@ -88,7 +88,8 @@ fn churn<P: Protocol, O: Overlay>(cycles: &mut Cycles<P, O>, setup: Setup) -> Ve
         for i in (1..setup.nodes).filter(|_| rng.chance(setup.churn_ppm)).collect::<Vec<_>>() {
             let returning = (1..setup.nodes).find(|other| !up[*other as usize] && *other != i);
             if let Some(returning) = returning.filter(|_| up[i as usize]) {
-                (up[i as usize], up[returning as usize]) = (false, true);
+                up[i as usize] = false;
+                up[returning as usize] = true;
                 cycles.set_up(i, false);
                 cycles.set_up(returning, true);
             }

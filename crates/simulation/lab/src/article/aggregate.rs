@@ -17,7 +17,8 @@ pub(super) const CONVERGES: Claim = Claim {
         let sizes: &[u32] = effort.quick_or_full(&[1000, 10_000], &[1000, 10_000, 100_000]);
         let verdicts = |n: &u32| {
             let squares = Pairs::Distributed.variances(*n, effort.seed());
-            let (half, expected) = (squares.len() / 2, Pairs::Distributed.published());
+            let half = squares.len() / 2;
+            let expected = Pairs::Distributed.published();
             // The variance of n samples has a relative standard error of sqrt(2 / n), and each half averages five cycles.
             let slack = 4.0 * expected * (2.0 / f64::from(*n)).sqrt() / 5.0_f64.sqrt();
             let row = |which: &str, squares| {
@@ -93,7 +94,8 @@ pub(super) const SUM: Claim = Claim {
             (0..40).for_each(|_| nodes.step());
             nodes.protocols().map(Averaging::estimate).collect::<Vec<f64>>()
         };
-        let (ones, values) = (averages(|i| f64::from(u8::from(i == 0))), averages(f64::from));
+        let ones = averages(|i| f64::from(u8::from(i == 0)));
+        let values = averages(f64::from);
         let sum = f64::from(n) * f64::from(n - 1) / 2.0;
         let worst = |measured: &mut dyn Iterator<Item = f64>, expected: f64| {
             measured.map(|measured| (measured / expected - 1.0).abs()).fold(0.0, f64::max)

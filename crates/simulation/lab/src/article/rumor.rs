@@ -52,7 +52,8 @@ pub(super) const RESIDUE: Claim = Claim {
         let verdict = |k: u32| {
             let samples = sample(&push(k, true), SITES, effort.quick_or_full(60, 1000), &effort.runner());
             let measured = Mean::of(&samples, |metrics| metrics.residue);
-            let (k_, slack) = (f64::from(k), 4.0 * measured.error());
+            let k_ = f64::from(k);
+            let slack = 4.0 * measured.error();
             let [low, high] = [expected_residue(k_ + E_OVER_E_MINUS_1) - slack, expected_residue(k_ + 1.0) + slack];
             Verdict::range(format!("k={k}: fraction of sites never reached"), measured.mean(), low.max(0.0), high)
         };

@@ -50,7 +50,8 @@ fn first_ping(n: u32, periods: usize, skewed: bool, seed: u64) -> Mean {
     }
     world.run(WARMUP);
     let pinged = Rc::new(RefCell::new(vec![Vec::new(); n as usize]));
-    let (recorded, start) = (pinged.clone(), world.now());
+    let recorded = pinged.clone();
+    let start = world.now();
     world.tap(move |at, _, to, packet| {
         let period = at.saturating_sub(start).as_secs() / PERIOD.as_secs();
         (0..pings(packet)).for_each(|_| recorded.borrow_mut()[to as usize].push(period as usize));
@@ -71,7 +72,8 @@ pub(super) const DETECTION: Claim = Claim {
     claim: "a crashed member is pinged for the first time in period e/(e-1) = 1.58 on average (Das et al. 2002, 3.1)",
     command: "bruit lab article swim-detection",
     measure: |effort| {
-        let (n, periods) = (effort.quick_or_full(48, 256), effort.quick_or_full(40, 100));
+        let n = effort.quick_or_full(48, 256);
+        let periods = effort.quick_or_full(40, 100);
         let independent = first_ping(n, periods, true, effort.seed());
         let others = f64::from(n - 1);
         let expected = 1.0 / (1.0 - libm::pow(1.0 - 1.0 / others, others));

@@ -65,7 +65,8 @@ pub(super) const CONTROL: Claim = Claim {
         let n = effort.quick_or_full(300, 10_000);
         let Repair::Nak { sessions, .. } = Repair::NAK else { return Vec::new() };
         let control = |repair| run_tree(n, repair, LOSS_PPM, false, effort.seed()).0;
-        let (ack, nak) = (control(Repair::ACK), control(Repair::NAK));
+        let ack = control(Repair::ACK);
+        let nak = control(Repair::NAK);
         let row = |claim: &str, measured, low, high| Verdict::range(format!("{n} nodes, 5 % loss, {claim}"), measured, low, high);
         // For one node in ten the item or its acknowledgement is lost, which costs one more request and reply, sometimes two.
         vec![

@@ -186,7 +186,8 @@ impl Agents {
     /// A check resumes at the node where the previous one failed, so most ticks evaluate each condition only once.
     fn until_each(&mut self, timeout: Duration, conditions: &[Condition<'_>]) -> Vec<Option<Duration>> {
         let start = self.world.now();
-        let (mut took, mut cursors) = (vec![None; conditions.len()], vec![0; conditions.len()]);
+        let mut took = vec![None; conditions.len()];
+        let mut cursors = vec![0; conditions.len()];
         loop {
             let elapsed = self.world.now() - start;
             for ((holds, took), cursor) in conditions.iter().zip(&mut took).zip(&mut cursors).filter(|x| x.0.1.is_none()) {
@@ -270,7 +271,8 @@ impl Agents {
     /// Runs until traffic has stopped falling, and on to a whole number of idle periods since `mark`. Returns the traffic since
     /// `mark`.
     pub(super) fn settle(&mut self, mark: Usage) -> Usage {
-        let (end, mut previous) = (self.world.now() + TIMEOUT, f64::INFINITY);
+        let end = self.world.now() + TIMEOUT;
+        let mut previous = f64::INFINITY;
         loop {
             let bytes = self.rate(SETTLE_WINDOW).bytes;
             if std::mem::replace(&mut previous, bytes) <= bytes * TOLERANCE || self.world.now() >= end {

@@ -103,7 +103,8 @@ fn load(seed: u64) -> f64 {
 /// Creates fully connected nodes that each have a load gauge.
 fn solo(nodes: u32, seed: u64, loss_ppm: u32) -> Solo<Aggregate, Complete> {
     let record = Record::new("node", 1, vec![([10, 0, 0, 1], 7946).into()], Tags::default());
-    let (record, config) = (Arc::new(record.expect("the record is within the size limits")), Arc::default());
+    let record = Arc::new(record.expect("the record is within the size limits"));
+    let config = Arc::default();
     let make = |i: u32| {
         let mut node = Aggregate::with_id(PeerId(u64::from(i) + 1), Arc::clone(&record), Arc::clone(&config))
             .expect("the defaults are valid");
@@ -187,7 +188,8 @@ impl FullStackCluster {
     fn change(&mut self) -> Option<Duration> {
         let wait = self.rng.between(Duration::ZERO, Duration::from_secs(1));
         self.world.run(wait);
-        let (host, load) = (self.rng.below(NODES), f64::from(100 + self.rng.below(1_000)));
+        let host = self.rng.below(NODES);
+        let load = f64::from(100 + self.rng.below(1_000));
         self.with_aggregate(host, |node, cx| node.set(cx.now, LOAD, load).expect("the gauge is valid"));
         self.loads[host as usize] = Some(load);
         let true_value = self.true_value();

@@ -19,7 +19,8 @@ impl Breakdown {
     pub(super) fn start(world: &mut World<Full>) -> Breakdown {
         let session = |node| world.is_up(node).then(|| world.protocol(node).swim().me().record.session());
         let sessions: Vec<Option<u64>> = (0..world.len()).map(session).collect();
-        let (keys, counts) = (encryption_config(0, Mode::Require).keys, Rc::default());
+        let keys = encryption_config(0, Mode::Require).keys;
+        let counts = Rc::default();
         let breakdown = Breakdown(Rc::clone(&counts));
         world.tap(move |_, _, to, packet| {
             if let Some(session) = sessions[to as usize]

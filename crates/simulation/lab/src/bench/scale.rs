@@ -54,7 +54,8 @@ impl Cluster {
 
     /// Restarts all agents gracefully in `batches` groups, at least 2. A group stops when the previous one is ready.
     pub fn rolling_restart(&mut self, batches: u32) -> Phase {
-        let (nodes, size) = (self.nodes, self.nodes.div_ceil(batches));
+        let nodes = self.nodes;
+        let size = self.nodes.div_ceil(batches);
         self.phase(&|agents| {
             (0..nodes).step_by(size as usize).all(|first| {
                 let end = nodes.min(first + size);
@@ -98,14 +99,16 @@ impl Cluster {
     fn phase(&mut self, change: &dyn Fn(&mut Agents) -> bool) -> Phase {
         let agents = &mut self.agents;
         let sent = |agents: &Agents| (0..self.nodes).map(|node| agents.world.traffic(node).bytes()).collect::<Vec<_>>();
-        let (mark, sent_before) = (agents.mark(), sent(agents));
+        let mark = agents.mark();
+        let sent_before = sent(agents);
         let is_complete = change(agents);
         let changed = agents.since(mark).span;
         let converged = agents.converge().all().filter(|_| is_complete);
         let usage = agents.settle(mark);
         let busiest = sent(agents).into_iter().zip(sent_before).map(|(after, before)| after - before).max();
         let idle = agents.idle();
-        let (cost, running) = (usage.above(idle), agents.running.len() as f64);
+        let cost = usage.above(idle);
+        let running = agents.running.len() as f64;
         Phase {
             running: agents.running.len() as u32,
             converged_s: converged.map(|took| (changed + took).as_secs_f64()),

@@ -24,7 +24,8 @@ pub struct Soak {
 pub fn soak(options: &Options, span: Duration, mut progress: impl FnMut(Duration)) -> Soak {
     let mut bench = Bench::new(options, options.seed);
     bench.form();
-    let (start, before) = (bench.world.now(), bench.world.total_traffic());
+    let start = bench.world.now();
+    let before = bench.world.total_traffic();
     let step = Duration::from_secs(1);
     let mut by_hour: Vec<u32> = Vec::new();
     while bench.world.now() < start + span {

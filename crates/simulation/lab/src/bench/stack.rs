@@ -85,7 +85,8 @@ impl Trial {
         self.agents.start_all(nodes);
         let breakdown = Breakdown::start(&mut self.agents.world);
         let took = self.agents.converge();
-        let (usage, protocols) = (self.agents.settle(mark), breakdown.finish(&mut self.agents.world));
+        let usage = self.agents.settle(mark);
+        let protocols = breakdown.finish(&mut self.agents.world);
         let idle = self.agents.idle();
         self.record_join("start", took, usage.above(idle));
         let mut rest = usage.traffic.packet_bytes;
@@ -158,7 +159,8 @@ impl Trial {
             if i > 0 {
                 self.agents.tick();
             }
-            let (from, payload) = (self.random_node(), self.random_bytes(PAYLOAD_SIZE));
+            let from = self.random_node();
+            let payload = self.random_bytes(PAYLOAD_SIZE);
             sent +=
                 u32::from(self.agents.world.command(from, |full, cx| full.event(cx, "bench", &payload, Filter::all())).is_ok());
         }
@@ -166,7 +168,9 @@ impl Trial {
     }
 
     fn value(&mut self, size: u32, idle: Cost) -> (Option<Duration>, Cost) {
-        let (mark, from, key) = (self.agents.mark(), self.random_node(), format!("bench/{:018}", self.rng.bits() >> 8));
+        let mark = self.agents.mark();
+        let from = self.random_node();
+        let key = format!("bench/{:018}", self.rng.bits() >> 8);
         let put = [Mutation { key: key.clone(), value: Some(self.random_bytes(size as usize)), ttl: None, only_if: None }];
         let outcome = self.agents.world.command(from, |full, cx| full.write(cx, &put, None));
         let has_value = |agents: &Agents, node| agents.kv(node).table().row(&key).is_some();
@@ -204,7 +208,8 @@ impl Trial {
 
     /// Stops a random node with `end`, and records the time until all others have declared it dead.
     fn fail(&mut self, name: &str, end: fn(&mut World<Full>, u32)) {
-        let (mark, victim) = (self.agents.mark(), self.random_node());
+        let mark = self.agents.mark();
+        let victim = self.random_node();
         self.agents.stop(victim, end);
         let victim = bruit_sim::id(victim);
         let has_detected =

@@ -135,7 +135,8 @@ fn trial(nodes: u32, seed: u64, config: &Arc<Config>, progress: &(dyn Fn(&'stati
     progress("idle");
     let before = solo.sent_traffic();
     solo.run(IDLE_TIME);
-    let (after, node_seconds) = (solo.sent_traffic(), f64::from(nodes) * IDLE_TIME.as_secs_f64());
+    let after = solo.sent_traffic();
+    let node_seconds = f64::from(nodes) * IDLE_TIME.as_secs_f64();
     progress("value");
     // Write at a random time within a round.
     solo.run(rng.between(Duration::ZERO, config.every));

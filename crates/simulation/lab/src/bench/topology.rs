@@ -25,7 +25,8 @@ pub fn pull(model: Option<Model>, nodes: u32, seed: u64) -> u64 {
         setup.set_topology(Topology::Model(model));
     }
     let experiment = Experiment { horizon: cycles(nodes), ..Experiment::new(nodes, seed) };
-    let (runnable, mut events) = (Runnable::new(&setup, &experiment).expect("the setup is valid"), 0);
+    let runnable = Runnable::new(&setup, &experiment).expect("the setup is valid");
+    let mut events = 0;
     let outcome = runnable.watch(&experiment, |round| events += u64::from(nodes) + round.messages);
     std::hint::black_box(outcome);
     events

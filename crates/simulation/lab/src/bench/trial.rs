@@ -78,7 +78,8 @@ impl Bench {
     }
 
     fn join(&mut self, trial: &mut Trial) {
-        let (all, seed) = (self.world.total_traffic(), self.world.traffic(0));
+        let all = self.world.total_traffic();
+        let seed = self.world.traffic(0);
         trial.join_all_ms = milliseconds(self.form());
         trial.join_bytes = (self.world.total_traffic() - all).bytes() as f64;
         trial.seed_share = 100.0 * (self.world.traffic(0) - seed).bytes() as f64 / trial.join_bytes;

@@ -25,9 +25,11 @@ impl AcknowledgedEntries {
         let Some((first, reference)) = histories.first() else { return Ok(()) };
         let contents = |history: &'a History| (history.log().iter(), history.log().checkpoint());
         for (node, other) in &histories {
-            let ((a, b), (c, d)) = (contents(reference), contents(other));
+            let (a, b) = contents(reference);
+            let (c, d) = contents(other);
             if !a.eq(c) || b != d {
-                let (len, reference_len) = (other.log().len(), reference.log().len());
+                let len = other.log().len();
+                let reference_len = reference.log().len();
                 return Err((
                     *node,
                     format!("history of {len} entries differs from the history of node {first} with {reference_len} entries"),

@@ -137,8 +137,10 @@ impl KvModel {
             }
         }
         let lost = damaged + self.lost.iter().filter(|lost| lost.0 >= write.at).count();
-        let (found, reported) = (write.disks.len(), safe.disks as usize);
-        let (stamp, holds) = (write.stamp, found + lost >= reported);
+        let found = write.disks.len();
+        let reported = safe.disks as usize;
+        let stamp = write.stamp;
+        let holds = found + lost >= reported;
         self.durable.push(write);
         if holds {
             Ok(())
@@ -198,7 +200,8 @@ impl KvModel {
                 let base = kv.table();
                 if let Some(key) = write.keys.iter().find(|key| !self.is_current(base, key, write.stamp) && !is_merged_away(key))
                 {
-                    let (has, disks) = (base.row(key).map(Row::version), &write.disks);
+                    let has = base.row(key).map(Row::version);
+                    let disks = &write.disks;
                     return Err((
                         *node,
                         format!("{key} has version {has:?}, but {:?} is stored on disks {disks:?}", write.stamp),

@@ -197,7 +197,8 @@ impl ExpectedMembership {
     /// Checks that the view of `swim` matches. The error describes the first difference.
     pub(super) fn check_view(&self, swim: &Swim) -> Result<(), String> {
         for member in swim.members() {
-            let (id, status) = (member.id(), member.status);
+            let id = member.id();
+            let status = member.status;
             match self.live.get(&id) {
                 Some(_) if status != Status::Alive => return Err(format!("{id:?} is alive but listed as {status:?}")),
                 Some(truth) if *truth != (member.incarnation, member.record.digest()) => {

@@ -98,8 +98,14 @@ impl<'a> Run<'a> {
         let names = Rc::new(RefCell::new((0..case.nodes).collect::<Vec<u32>>()));
         let sums = QueryResults::default();
         let clients = KvClients::new(case.nodes);
-        let (sender, kv_sender, has_kv, partial) = (sums.sender(), clients.sender(), case.kv, case.partial);
-        let (host_names, sealed, carry, ring) = (names.clone(), case.sealed, case.carry, case.ring);
+        let sender = sums.sender();
+        let kv_sender = clients.sender();
+        let has_kv = case.kv;
+        let partial = case.partial;
+        let host_names = names.clone();
+        let sealed = case.sealed;
+        let carry = case.carry;
+        let ring = case.ring;
         let has_state = restarts::has_state(case);
         let mut config = CoreConfig::default();
         let tombstone = case.tombstone().unwrap_or(config.swim.tombstone);
@@ -108,7 +114,9 @@ impl<'a> Run<'a> {
         let mut world = World::new(case.nodes, case.seed, case.links.clone(), move |start| {
             let name_of = host_names.borrow()[start.node as usize];
             let config = CoreConfig { spread: carry.for_host(start.node), ..config.clone() };
-            let (sender, kv_sender, host) = (sender.clone(), kv_sender.clone(), start.node);
+            let sender = sender.clone();
+            let kv_sender = kv_sender.clone();
+            let host = start.node;
             // The receiver may already be dropped when a node emits its last event.
             let listener = Box::new(move |event| _ = sender.send((host, event)));
             let gauge = (sums::GAUGE, sums::gauge_value(id(name_of)));
@@ -264,7 +272,9 @@ impl<'a> Run<'a> {
             Act::Leave { node } => self.leave(*node),
             Act::Pause { node, ms } if self.world.is_up(*node) => self.world.pause(*node, Duration::from_millis(*ms)),
             Act::Slow { node, service_us, queue, ms } => {
-                let (now, span, service) = (self.world.now(), Duration::from_millis(*ms), Duration::from_micros(*service_us));
+                let now = self.world.now();
+                let span = Duration::from_millis(*ms);
+                let service = Duration::from_micros(*service_us);
                 extend_interval(&mut self.slow[*node as usize], now, now + span);
                 self.self_reports.record_delay(service * *queue);
                 self.world.slow(*node, service, *queue, span);
@@ -489,5 +499,6 @@ impl<'a> Run<'a> {
 
 /// Extends the interval of an ongoing fault to `until`, or starts a new interval if the previous one has ended.
 fn extend_interval((from, end): &mut (Duration, Duration), now: Duration, until: Duration) {
-    (*from, *end) = (if *end >= now { *from } else { now }, until);
+    *from = if *end >= now { *from } else { now };
+    *end = until;
 }

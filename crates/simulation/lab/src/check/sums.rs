@@ -52,7 +52,8 @@ fn check_answer(Answer { asked, totals, .. }: &Answer) -> Result<(), String> {
     let covered = asked.iter().filter(|peer| !totals.missing.contains(peer));
     let (count, sum) = covered.fold((0, 0.0), |(count, sum), peer| (count + 1, sum + gauge_value(*peer)));
     if (totals.count, totals.sum) != (count, sum) {
-        let (missing, asked) = (totals.missing.len(), asked.len());
+        let missing = totals.missing.len();
+        let asked = asked.len();
         return Err(format!(
             "result has {} values with sum {}; expected {count} with sum {sum} ({asked} members queried, {missing} missing)",
             totals.count, totals.sum

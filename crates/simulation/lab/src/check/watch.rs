@@ -49,7 +49,8 @@ impl Watcher {
         if std::mem::replace(&mut self.database, kv.id()) != kv.id() && batch.gap {
             self.last.clear();
         }
-        (self.cursor, self.is_behind) = (batch.next, batch.more);
+        self.cursor = batch.next;
+        self.is_behind = batch.more;
         if batch.gap {
             self.rows = base.scan("", None).map(|row| (row.key().into(), row.clone())).collect();
             return self.rows.values().try_for_each(|row| model.check_written(row));
@@ -80,7 +81,8 @@ impl Watcher {
         if self.is_behind || (self.rows.len() == base.len() && self.rows.values().zip(base.scan("", None)).all(same)) {
             return Ok(());
         }
-        let (mirrored, stored) = (self.rows.len(), base.len());
+        let mirrored = self.rows.len();
+        let stored = base.len();
         Err((Invariant::K3, format!("its {stored} keys differ from the {mirrored} keys that its changes produce")))
     }
 }

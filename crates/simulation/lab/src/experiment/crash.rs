@@ -29,7 +29,8 @@ impl FromStr for Crash {
         if target == "root" {
             return when.parse().map(|Share(ppm)| Crash::Root { ppm });
         }
-        let (Share(ppm), after) = (target.parse()?, when.parse().map_err(|_| invalid_value())?);
+        let Share(ppm) = target.parse()?;
+        let after = when.parse().map_err(|_| invalid_value())?;
         Ok(Crash::Nodes { ppm, after })
     }
 }

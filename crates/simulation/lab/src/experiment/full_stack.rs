@@ -66,7 +66,9 @@ impl FullStack {
             let name = &setup.name;
             return Err(format!("too many nodes for {name}, in which each node tracks all others: use at most {MAX_NODES}"));
         }
-        let (mut core, mut membership, mut state) = (CoreConfig::default(), Membership::Full, None);
+        let mut core = CoreConfig::default();
+        let mut membership = Membership::Full;
+        let mut state = None;
         let item = match setup.name.as_str() {
             "membership" => {
                 let gossip = setup.take("gossip")?.unwrap_or(core.swim.gossip);
@@ -112,7 +114,9 @@ impl FullStack {
     /// Returns a converged cluster whose links have no loss yet. It is formed with data centre latency, because some of the
     /// accepted latencies are too high for a cluster to form.
     fn formed(&self, experiment: &Experiment) -> World<Full> {
-        let (n, seed, lan) = (experiment.slots(), experiment.seed, Links::default());
+        let n = experiment.slots();
+        let seed = experiment.seed;
+        let lan = Links::default();
         let membership = self.membership;
         let mut world = match &self.state {
             None => {
@@ -229,14 +233,17 @@ struct Run<'a> {
 impl<'a> Run<'a> {
     fn begin(full_stack: &FullStack, experiment: &'a Experiment, crash: Option<OriginCrash>) -> Run<'a> {
         let mut world = full_stack.formed(experiment);
-        let (origin, start, slots) = (experiment.origin(), world.now(), experiment.slots());
+        let origin = experiment.origin();
+        let start = world.now();
+        let slots = experiment.slots();
         world.set_links(links(experiment));
         if experiment.is_cut(1) {
             partition_halves(&mut world);
         }
         let observed = Observed { record: Recorder::new(slots), messages: 0, copies: 0, from: vec![None; slots as usize] };
         let observed = Rc::new(RefCell::new(observed));
-        let (flights, zero) = (observed.clone(), start.as_micros() as u64);
+        let flights = observed.clone();
+        let zero = start.as_micros() as u64;
         world.tap_sends(move |left, arrives, from, to| {
             let packet = Packet { sent_us: left - zero, arrives_us: arrives.map(|at| at - zero), from, to };
             flights.borrow_mut().record.packet(packet);
@@ -282,7 +289,8 @@ impl<'a> Run<'a> {
         let observed = self.observed.borrow();
         observed.record.delays.write_to(&mut outcome);
         let per_node = |count: u64| count as f64 / f64::from(self.experiment.nodes);
-        (outcome.traffic, outcome.messages) = (per_node(observed.copies), per_node(observed.messages));
+        outcome.traffic = per_node(observed.copies);
+        outcome.messages = per_node(observed.messages);
         let traffic = self.world.total_traffic() - self.earlier_traffic;
         outcome.wasted = per_node(traffic.unheard);
         outcome.bytes = Some(per_node(traffic.bytes()));

@@ -78,12 +78,14 @@ impl Horizon {
         experiment: &Experiment,
         mut on_cycle: impl FnMut(&Round, Option<u64>),
     ) -> (Outcome, Option<LinkTraffic>) {
-        let (mut fewest, mut cutoff) = (u32::MAX, experiment.horizon);
+        let mut fewest = u32::MAX;
+        let mut cutoff = experiment.horizon;
         let longest = Experiment { horizon: self.cutoff(setup, experiment, u64::MAX), ..*experiment };
         runnable.run_while(&longest, &mut |round, hash| {
             on_cycle(round, hash);
             if round.susceptible < fewest {
-                (fewest, cutoff) = (round.susceptible, self.cutoff(setup, experiment, round.cycle));
+                fewest = round.susceptible;
+                cutoff = self.cutoff(setup, experiment, round.cycle);
             }
             round.cycle < cutoff
         })

@@ -85,7 +85,8 @@ fn parse_micros(text: &str) -> Option<u32> {
 
 impl fmt::Display for Latency {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (floor, spread) = (self.floor_us / 1_000, self.spread_us / 1_000);
+        let floor = self.floor_us / 1_000;
+        let spread = self.spread_us / 1_000;
         match self.delay {
             Delay::Uniform if spread == 0 => write!(f, "{floor}ms"),
             Delay::Uniform => write!(f, "{floor}ms..{}ms", floor + spread),

@@ -24,7 +24,8 @@ impl DirectMail {
     /// # Errors
     /// Returns an error if a setting is unknown, malformed or out of range.
     pub fn new(mut setup: Setup) -> Result<DirectMail, String> {
-        let (known, pace) = (setup.take("known")?, setup.pace()?);
+        let known = setup.take("known")?;
+        let pace = setup.pace()?;
         setup.finish()?;
         let config = Config { pace, ..Config::default() };
         config.check().map_err(|invalid| invalid.to_string())?;
@@ -55,7 +56,8 @@ impl Subject for DirectMail {
     fn overlay(&self, experiment: &Experiment) -> Group {
         let group = Group::new(experiment.slots());
         let Some(Share(ppm)) = self.known else { return group };
-        let (origin, mut rng) = (experiment.origin(), Rng::named(experiment.seed, PeerId::NONE, "known"));
+        let origin = experiment.origin();
+        let mut rng = Rng::named(experiment.seed, PeerId::NONE, "known");
         group.with_partial_view(origin, Group::random_subset(experiment.slots(), origin, ppm, &mut rng))
     }
     fn node(&self, _: PeerId) -> Mail<One> {

@@ -40,7 +40,8 @@ impl OnGraph {
             );
         }
         if let Some(list) = topology.edge_list().filter(|list| list.graph().nodes() != experiment.nodes) {
-            let (path, nodes) = (list.path(), list.graph().nodes());
+            let path = list.path();
+            let nodes = list.graph().nodes();
             return Err(format!("{path} has {nodes} nodes, but --nodes is {}: omit --nodes", experiment.nodes));
         }
         Ok(OnGraph { standalone: Standalone::new(setup, experiment)?, topology })

@@ -51,7 +51,8 @@ impl Experiment {
 impl Population {
     /// Creates the initial population of `experiment`.
     pub fn new(experiment: &Experiment) -> Population {
-        let (present, departed) = ((0..experiment.nodes).collect(), (experiment.nodes..experiment.slots()).collect());
+        let present = (0..experiment.nodes).collect();
+        let departed = (experiment.nodes..experiment.slots()).collect();
         Population { experiment: *experiment, present, departed, rng: Rng::named(experiment.seed, PeerId::NONE, "churn") }
     }
 
@@ -80,7 +81,8 @@ impl Population {
         if after != cycle {
             return Vec::new();
         }
-        let (mut slots, mut rng) = (self.present.clone(), Rng::named(self.experiment.seed, PeerId::NONE, "crash"));
+        let mut slots = self.present.clone();
+        let mut rng = Rng::named(self.experiment.seed, PeerId::NONE, "crash");
         let share = slots.len() as u64 * u64::from(ppm) / 1_000_000;
         let crash = |_| slots.swap_remove(rng.below(slots.len() as u32) as usize);
         (0..share.min(u64::from(self.experiment.nodes) - 1)).map(crash).collect()

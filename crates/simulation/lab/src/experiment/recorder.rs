@@ -28,7 +28,9 @@ impl Recorder {
     /// Creates a recorder in which all nodes are susceptible.
     pub(super) fn new(nodes: u32) -> Recorder {
         let now = vec![State::Susceptible as u8; nodes as usize];
-        let (changes, packets, delays) = (Vec::new(), Vec::new(), Delays::new(nodes));
+        let changes = Vec::new();
+        let packets = Vec::new();
+        let delays = Delays::new(nodes);
         Recorder { now, hash: FNV.0, changes, changed_us: 0, delays, packets, one_in: 1, sent: 0, received: 0 }
     }
 
@@ -62,10 +64,13 @@ impl Recorder {
     pub(super) fn close(&mut self, cycle: u64) -> CycleTrace {
         self.hash = self.now.iter().fold(self.hash, |hash, now| (hash ^ u64::from(*now)).wrapping_mul(FNV.1));
         let count = |state: State| self.now.iter().filter(|now| **now == state as u8).count() as u32;
-        let (susceptible, infective, removed) = (count(State::Susceptible), count(State::Infective), count(State::Removed));
+        let susceptible = count(State::Susceptible);
+        let infective = count(State::Infective);
+        let removed = count(State::Removed);
         let messages = std::mem::take(&mut self.received);
         let round = Round { cycle, susceptible, infective, removed, messages, error: None };
-        let (mut changes, mut packets) = (std::mem::take(&mut self.changes), std::mem::take(&mut self.packets));
+        let mut changes = std::mem::take(&mut self.changes);
+        let mut packets = std::mem::take(&mut self.packets);
         changes.sort_by_key(|change| change.at_us);
         changes.iter().for_each(|change| self.delays.record(change));
         packets.sort_by_key(|packet| packet.sent_us);

@@ -29,7 +29,8 @@ impl Runnable {
             let names = CATALOG.map(|entry| entry.name).join(", ");
             return Err(format!("unknown protocol {name:?}: expected one of {names}"));
         }
-        let (topology, setup) = (setup.topology()?, setup.without_topology());
+        let topology = setup.topology()?;
+        let setup = setup.without_topology();
         if let Some(topology) = topology {
             return OnGraph::new(&setup, topology, experiment).map(Runnable::OnGraph);
         }

@@ -42,7 +42,8 @@ impl Scenario {
     /// Returns an error if a setting is invalid, the number of nodes is out of range, `experiment` has faults of its own, or
     /// if `setup` has a topology.
     pub fn new(setup: &Setup, experiment: &Experiment) -> Result<Option<Scenario>, String> {
-        let (name, mut settings) = (setup.name.as_str(), setup.without_topology());
+        let name = setup.name.as_str();
+        let mut settings = setup.without_topology();
         let (scenario, nodes) = match name {
             "tree-repair" => (Scenario::TreeRepair(SpanningTree::new(settings)?), tree::NODES),
             "syn-ack" => (settings.finish().map(|()| Scenario::Exchange)?, exchange::NODES),
@@ -175,7 +176,8 @@ impl<S: Script> Run<S> {
     }
 
     fn play(mut self, experiment: &Experiment, on_cycle: &mut dyn FnMut(&CycleTrace) -> bool) -> Outcome {
-        let (mut outcome, mut received) = (Outcome::default(), 0);
+        let mut outcome = Outcome::default();
+        let mut received = 0;
         self.inspect_all();
         for cycle in 0.. {
             self.watcher.log.now_us = self.solo.now().0 - self.watcher.start.0;

@@ -78,7 +78,8 @@ pub(super) fn watch<S: Subject>(
     let links = experiment.latency.unwrap_or_default().links(experiment.loss_ppm);
     let longest = links.longest().as_micros() as u64;
     assert!(experiment.nodes >= 2, "an experiment needs at least two nodes");
-    let (n, overlay) = (experiment.slots(), subject.overlay(experiment));
+    let n = experiment.slots();
+    let overlay = subject.overlay(experiment);
     let detail =
         recording.detail_for(experiment).map(|detail| Detail { edges: tree_edges(subject, experiment, &overlay), ..detail });
     let mut watcher = Watcher {
@@ -104,7 +105,9 @@ pub(super) fn watch<S: Subject>(
         solo.arm(crash.fault(S::is_send));
     }
     solo.command_observed(&mut watcher, experiment.origin(), |protocol, cx| subject.begin(protocol, cx));
-    let (mut outcome, mut received, mut totals) = (Outcome::default(), 0, TrafficTotals::default());
+    let mut outcome = Outcome::default();
+    let mut received = 0;
+    let mut totals = TrafficTotals::default();
     let mut finished = None;
     for cycle in 0.. {
         for node in population.crashed(cycle) {
@@ -145,7 +148,8 @@ pub(super) fn watch<S: Subject>(
                 outcome.origin_copies = Some(crash.copies(fault.completed()));
             }
             totals.close(&mut outcome, experiment, NetworkTotals { received, wasted: watcher.wasted, bytes: watcher.bytes });
-            (finished, watcher.has_finished) = (Some(outcome), true);
+            finished = Some(outcome);
+            watcher.has_finished = true;
         }
         if must_stop || finished.is_some() && cycle >= recording.until {
             break;

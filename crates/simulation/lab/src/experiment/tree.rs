@@ -33,7 +33,8 @@ impl SpanningTree {
     pub fn new(mut setup: Setup) -> Result<SpanningTree, String> {
         let config = Config::new(Build::Computed(Root::Origin));
         let fan_out = setup.take("fan-out")?.unwrap_or(config.fan_out);
-        let (pace, repair) = (setup.pace()?, repair(&mut setup)?);
+        let pace = setup.pace()?;
+        let repair = repair(&mut setup)?;
         setup.finish()?;
         let config = Config { fan_out, pace, repair, ..config };
         config.check().map_err(|invalid| invalid.to_string())?;

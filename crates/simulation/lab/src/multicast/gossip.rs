@@ -28,13 +28,16 @@ pub fn gossip(n: u32, loss_ppm: u32, crash_ppm: u32, seed: u64) -> Outcome {
         nodes.filter(|(rumor, down)| !**down && !rumor.set().has(())).count() as u64
     };
     // A crashed node's rumor stays hot forever and pull requests never stop, so run until all live nodes have the rumor instead.
-    let (mut cycles, mut remaining) = (1, missed(&mut epidemic));
+    let mut cycles = 1;
+    let mut remaining = missed(&mut epidemic);
     while remaining > 0 && cycles < 100 {
         epidemic.step();
-        (cycles, remaining) = (cycles + 1, missed(&mut epidemic));
+        cycles = cycles + 1;
+        remaining = missed(&mut epidemic);
     }
     let sent: Vec<u64> = epidemic.cycles().protocols().map(|rumor| rumor.counters().told).collect();
-    let (items, received) = (sent.iter().sum::<u64>() as f64, epidemic.cycles().delivered() as f64);
+    let items = sent.iter().sum::<u64>() as f64;
+    let received = epidemic.cycles().delivered() as f64;
     Outcome {
         missed: remaining,
         last: CYCLE * cycles,

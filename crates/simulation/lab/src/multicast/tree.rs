@@ -27,12 +27,14 @@ pub fn tree(n: u32, TreeSetup { fan_out, repair, loss_ppm, fails, declared_down 
     let node = |me| Tree::new(me, Arc::clone(&config), Items::default()).expect("valid config");
     let mut cluster = Cluster::new(Group::new(n), seed, 0, node);
     cluster.lose(loss_ppm);
-    let (mut inner, mut descendants) = (None, 0);
+    let mut inner = None;
+    let mut descendants = 0;
     if fails {
         let children = children(&mut cluster, 0);
         let sizes: Vec<(u64, u32)> = children.into_iter().map(|child| (subtree(&mut cluster, child), child)).collect();
         let (size, child) = sizes.into_iter().max().expect("the origin has children");
-        (inner, descendants) = (Some(child), size - 1);
+        inner = Some(child);
+        descendants = size - 1;
         cluster.crash(child);
     }
     cluster.solo.command(0, |tree, cx| tree.publish(cx, 0));
@@ -56,7 +58,8 @@ fn children(cluster: &mut Cluster<Tree<Items>>, i: u32) -> Vec<u32> {
 
 /// Returns the size of the subtree rooted at `root`, including `root`.
 fn subtree(cluster: &mut Cluster<Tree<Items>>, root: u32) -> u64 {
-    let (mut size, mut stack) = (0, vec![root]);
+    let mut size = 0;
+    let mut stack = vec![root];
     while let Some(i) = stack.pop() {
         size += 1;
         stack.extend(children(cluster, i));

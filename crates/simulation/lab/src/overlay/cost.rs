@@ -48,7 +48,8 @@ pub struct Cost {
 pub fn cost(nodes: u32, settle: u32, loss_ppm: u32, seed: u64, threads: u32) -> Cost {
     let protocol = Protocol::Plumtree { passive: PASSIVE };
     let setup = Setup { settle, latency_us: [500, 2_000], seed, ..Setup::new(protocol, nodes) };
-    let (view, config) = (view_factory(&setup, PASSIVE), Arc::new(Config::within(LAN_BROADCAST_TIME)));
+    let view = view_factory(&setup, PASSIVE);
+    let config = Arc::new(Config::within(LAN_BROADCAST_TIME));
     let (mut solo, _) = build(&setup, |record| (view(record), tree(&config)), (threads, Solo::run_on_threads));
     let bytes = Rc::new(Cell::new(0));
     let sum = bytes.clone();
@@ -72,9 +73,11 @@ pub fn cost(nodes: u32, settle: u32, loss_ppm: u32, seed: u64, threads: u32) -> 
     let mut rng = Rng::named(seed, PeerId::NONE, "senders");
     let mut measure = |loss_ppm| {
         solo.set_loss(loss_ppm);
-        let (mut slowest, mut missed) = (Duration::ZERO, 0);
+        let mut slowest = Duration::ZERO;
+        let mut missed = 0;
         for i in 0..WARMUP_ITEMS + TIMED_ITEMS {
-            let (item, start) = (progress.get().0 + 1, solo.now());
+            let item = progress.get().0 + 1;
+            let start = solo.now();
             progress.set((item, nodes - 1, start));
             solo.command(rng.below(nodes), |node, cx| node.publish(cx, item));
             while progress.get().1 > 0 && solo.now().since(start) < DELIVERY_TIMEOUT {
@@ -84,7 +87,8 @@ pub fn cost(nodes: u32, settle: u32, loss_ppm: u32, seed: u64, threads: u32) -> 
             solo.run_on_threads(config.graft);
             if i >= WARMUP_ITEMS {
                 let (_, lacking, last) = progress.get();
-                (slowest, missed) = (slowest.max(last.since(start)), missed + lacking);
+                slowest = slowest.max(last.since(start));
+                missed = missed + lacking;
             }
         }
         (slowest.as_secs_f64() * 1e3, missed)

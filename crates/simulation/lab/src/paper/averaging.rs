@@ -151,7 +151,8 @@ fn track_variance<M: Method, O: Overlay>(
     deviation: impl Fn(&Averaging<M>, f64) -> f64,
     mut cycle: impl FnMut(&mut Cycles<Averaging<M>, O>, &mut Rng),
 ) -> Vec<f64> {
-    let ((mut nodes, average), mut rng) = (nodes(overlay, seed), Rng::named(seed, PeerId::NONE, "pairs"));
+    let (mut nodes, average) = nodes(overlay, seed);
+    let mut rng = Rng::named(seed, PeerId::NONE, "pairs");
     let square = |nodes: &Cycles<Averaging<M>, O>| mean(nodes, |node| deviation(node, average) * deviation(node, average));
     let mut squares = vec![square(&nodes)];
     for _ in 0..CYCLES {
@@ -220,7 +221,8 @@ pub fn paper(size: Size, runner: &Runner<'_>) -> Paper {
     let deviation = |node: &Averaging<Mass>, average: f64| node.method().sum - node.method().weight * average;
     let squares = track_variance(Complete(size.nodes), seed, deviation, |nodes, _| nodes.step());
     record("variance factor per cycle, push-sum (of sum - weight x average)".into(), &squares, 0.5, 3);
-    let (x, y) = (Axis::linear("cycles"), Axis::log10("variance relative to the initial variance"));
+    let x = Axis::linear("cycles");
+    let y = Axis::log10("variance relative to the initial variance");
     paper.plots.push(Plot { title: "Variance of estimates".into(), x, y, curves });
 
     let at = |states: &[LossState], cycles: u32| states[cycles as usize - 1];
@@ -228,7 +230,8 @@ pub fn paper(size: Size, runner: &Runner<'_>) -> Paper {
     runner.count_run();
     let flows = run_with_loss::<Flows>(size.nodes / 10, ERROR_CHECK_CYCLE, true, seed, Averaging::estimate);
     runner.count_run();
-    let (sum, flow) = (at(&sums, ERROR_CHECK_CYCLE), at(&flows, ERROR_CHECK_CYCLE));
+    let sum = at(&sums, ERROR_CHECK_CYCLE);
+    let flow = at(&flows, ERROR_CHECK_CYCLE);
     // Each cycle loses a fifth of the half that a node sends.
     let kept = (0..SUM_CHECK_CYCLE).fold(1.0, |kept, _| kept * 0.9);
     let row = |claim: &str, measured, low, high| Verdict::range(format!("20 % loss, {claim}"), measured, low, high);

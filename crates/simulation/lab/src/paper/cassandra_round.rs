@@ -42,10 +42,12 @@ impl Scenario {
     /// Picks the peers of `rounds` gossip rounds and counts the picks.
     pub fn run(&self, rounds: u32, rng_seed: u64) -> Tally {
         let ids = |from: u32, n: u32| (from..from + n).map(|i| PeerId(i.into())).collect::<Vec<_>>();
-        let (live, unreachable) = (ids(0, self.live), ids(1_000, self.unreachable));
+        let live = ids(0, self.live);
+        let unreachable = ids(1_000, self.unreachable);
         let seeds = [ids(0, self.live_seeds), ids(2_000, self.seeds - self.live_seeds)].concat();
         let candidates = Candidates { live: &live, unreachable: &unreachable, seeds: &seeds };
-        let (mut rng, mut out) = (Rng::seeded(rng_seed), Vec::new());
+        let mut rng = Rng::seeded(rng_seed);
+        let mut out = Vec::new();
         let mut picks = vec![0; live.len()];
         let mut tally = Tally { live: 0, extremes: None, unreachable: 0, seed: 0 };
         for _ in 0..rounds {

@@ -83,7 +83,8 @@ impl Table {
             Table::Two => (Exchange::Push, Stop::Coin { feedback: false, k }),
             Table::Three => (Exchange::Pull, Stop::Counter { feedback: true, k }),
         };
-        let (reset, hunt) = (rules.reset.unwrap_or(true), rules.hunt.unwrap_or(0));
+        let reset = rules.reset.unwrap_or(true);
+        let hunt = rules.hunt.unwrap_or(0);
         Config { exchange, stop, reset, hunt, connections: rules.connections, ..Config::default() }
     }
 }
@@ -129,7 +130,8 @@ fn plot(table: Table, measured: Vec<(f64, f64)>) -> Plot {
     if table != Table::Three {
         curves.push(Curve::theory("s = e⁻ᵐ", 2, [0.01, max_traffic], |traffic| libm::exp(-traffic)));
     }
-    let (x, y) = (Axis::linear("traffic m: updates sent per site"), Axis::log10("residue s: fraction of sites never reached"));
+    let x = Axis::linear("traffic m: updates sent per site");
+    let y = Axis::log10("residue s: fraction of sites never reached");
     Plot { title: "Residue against traffic".into(), x, y, curves }
 }
 

@@ -72,7 +72,8 @@ struct Measured {
 fn measure(row: &Row, n: u32, probes: u32, seeds: Seeds) -> Measured {
     let periods = (probes / n).min(MAX_PERIODS);
     let groups = probes / n / periods;
-    let (mut sent, mut failed) = (0, 0);
+    let mut sent = 0;
+    let mut failed = 0;
     for group in 0..groups {
         let mut solo = solo(n, seeds.get(group.into()), probe_only_config(row.helpers()));
         solo.set_loss((row.loss * 1e6 + 0.5) as u32);

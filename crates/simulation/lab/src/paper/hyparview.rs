@@ -66,7 +66,8 @@ impl Scenario {
 
     fn verdict(&self, size: Size, outcome: &Outcome) -> Verdict {
         let [low, high] = self.bound;
-        let (low, high) = (high - (high - low) * size.slack, high.min(100.0) + if high < 100.0 { size.slack } else { 0.0 });
+        let low = high - (high - low) * size.slack;
+        let high = high.min(100.0) + if high < 100.0 { size.slack } else { 0.0 };
         let claim = format!("{}: {} % fail, % of survivors reached", self.name(), self.fail);
         Verdict::range(claim, outcome.reached() * 100.0, low.max(0.0), high)
     }
@@ -104,7 +105,8 @@ pub fn paper(size: Size, runner: &Runner<'_>) -> Paper {
     };
     let curves = [PAPER_VIEW, Protocol::Cyclon].into_iter().zip(0..).flat_map(|(protocol, hue)| curve(protocol, hue));
     let default_view = curve(DEFAULT_VIEW, 2).into_iter().take(1);
-    let (x, y) = (Axis::linear("% of nodes failed"), Axis::linear("% of survivors reached"));
+    let x = Axis::linear("% of nodes failed");
+    let y = Axis::linear("% of survivors reached");
     paper.plots.push(Plot {
         title: "Broadcast reliability after a failure".into(),
         x,

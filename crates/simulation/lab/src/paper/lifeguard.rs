@@ -141,7 +141,9 @@ pub fn lifeguard() -> Detector {
 fn run_cell(detector: &Detector, slowness: Slowness, seed: u64) -> Tally {
     let mut solo = solo(MEMBERS, seed, detector.config.clone());
     let healthy: BTreeSet<PeerId> = solo.protocols().skip(slowness.members as usize).map(|swim| swim.me().id()).collect();
-    let (nodes, from, detected) = (slowness.members, Time::ZERO + WARMUP, detector.detects_pauses);
+    let nodes = slowness.members;
+    let from = Time::ZERO + WARMUP;
+    let detected = detector.detects_pauses;
     solo.stall(Stalls { nodes, from, block: slowness.block, open: slowness.open, detected });
     solo.measure_bytes();
     let tally = Rc::new(RefCell::new(Tally::default()));
@@ -175,7 +177,8 @@ pub fn sweep(detectors: &[Detector], size: &Size, runner: &Runner<'_>) -> Vec<Ta
 fn crash(config: &Config, seed: u64) -> [f64; 2] {
     let mut solo = solo(MEMBERS, seed, config.clone());
     solo.run(WARMUP + Duration::from_millis(37 * seed % 1000));
-    let (crash, dead) = (solo.now(), Rc::new(Cell::new((None, 0_u32, Time::ZERO))));
+    let crash = solo.now();
+    let dead = Rc::new(Cell::new((None, 0_u32, Time::ZERO)));
     let sink = dead.clone();
     solo.listen(move |at, _, event| {
         if matches!(event, Event::Peer { change: Change::Down, .. }) {

@@ -106,8 +106,10 @@ pub fn paper(runs: u64, runner: &Runner<'_>) -> Paper {
         times.sort_by(f64::total_cmp);
         [times.first(), times.last()].map(|at| at.map_or(f64::INFINITY, |at| at - FAIL_AT.as_secs_f64()))
     };
-    let (fail, pairs) = (FAIL_AT.as_secs_f64(), f64::from(SURVIVORS * SURVIVORS));
-    let ([first, _], [_, last]) = (times(|log| &log.suspected), times(|log| &log.removed));
+    let fail = FAIL_AT.as_secs_f64();
+    let pairs = f64::from(SURVIVORS * SURVIVORS);
+    let [first, _] = times(|log| &log.suspected);
+    let [_, last] = times(|log| &log.removed);
     let min_removals = logs.iter().map(Log::removals).min().unwrap_or(0);
     let false_removals: u32 = logs.iter().map(|log| log.false_removals).sum();
     Paper {

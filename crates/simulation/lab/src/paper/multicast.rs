@@ -260,7 +260,8 @@ fn star(paper: &mut Paper, members: u32, c2: u32, runs: u64, runner: &Runner<'_>
     let repair_count = Mean::of(&counts, |(_, repairs, _)| *repairs as f64);
     let missed = Mean::of(&counts, |(_, _, missed)| *missed as f64);
     // The formula assumes that the first request is sent at the start of the interval. It is actually 1/G of the way into it.
-    let (expected, slack) = (1.0 + f64::from(members - 2) / f64::from(c2), 4.0 * request_count.error() + 1.0 / f64::from(c2));
+    let expected = 1.0 + f64::from(members - 2) / f64::from(c2);
+    let slack = 4.0 * request_count.error() + 1.0 / f64::from(c2);
     let mut row = |claim: &str, measured, low, high| {
         paper.verdicts.push(Verdict::range(format!("SRM star of {members}, C2={c2}: {claim}"), measured, low, high));
     };

@@ -89,7 +89,8 @@ pub fn rise_ratio([one, eight, twelve]: [f64; 3]) -> f64 {
 
 /// Checks the measured detection times.
 pub fn detection(measured: &Stats) -> [Verdict; 4] {
-    let (times, [one, eight, twelve]) = (times(measured), DETECTION_TIMES);
+    let times = times(measured);
+    let [one, eight, twelve] = DETECTION_TIMES;
     let implied = one + rise_ratio(Z) * (eight - one);
     let time = |i: usize, label: &str, bound| Verdict::near(format!("normal, phi {label}"), times[i], bound, TOLERANCE);
     [

@@ -55,7 +55,10 @@ impl Measured {
     /// When y of n nodes push, x uninformed nodes decay to x e^(-by/n). The estimate uses the rounds in which fewer than a tenth
     /// of the nodes are uninformed, but still enough for a reliable mean.
     fn push_rate(&self) -> (f64, f64) {
-        let (n, mut decay, mut pushing, mut error) = (f64::from(NODES), 0.0, 0.0, 0.0_f64);
+        let n = f64::from(NODES);
+        let mut decay = 0.0;
+        let mut pushing = 0.0;
+        let mut error = 0.0_f64;
         for pair in self.uninformed.windows(2) {
             let [before, after] = [&pair[0], &pair[1]];
             if before.mean() < n / 10.0 && after.mean() >= 1.0 {
@@ -76,7 +79,8 @@ pub fn paper(runs: u64, runner: &Runner<'_>) -> Paper {
     let n = f64::from(NODES);
     for (b, c) in ROWS {
         let measured = Measured::of(runs, b, 0, runner);
-        let (rounds, contacts) = (libm::ceil(c * libm::log(n)) as usize, f64::from(b));
+        let rounds = libm::ceil(c * libm::log(n)) as usize;
+        let contacts = f64::from(b);
         let formula = 1.0 - libm::pow(n, 2.0 - c * contacts) / n;
         let claim = format!("b={b} c={c}: fraction informed after {rounds} rounds, formula {formula:.6}");
         paper.verdicts.push(Verdict::near(claim, 1.0 - measured.after(rounds) / n, formula, 0.01));

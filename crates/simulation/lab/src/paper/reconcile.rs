@@ -67,10 +67,12 @@ pub fn paper(size: Size, runner: &Runner<'_>) -> Paper {
     let seeds = runner.seeds;
     let source = "Demers et al. 1987, section 1.3, and Merkle trees: bytes and round trips of two nodes that differ in d items";
     let mut paper = Paper { source, ..Paper::default() };
-    let (narrow, wide) = (common::<0>(size.items), common::<16>(size.items));
+    let narrow = common::<0>(size.items);
+    let wide = common::<16>(size.items);
     let setup = |i: u64, differ, age| Setup { items: size.items, differ, age, seed: seeds.get(1 + i), count_items: true };
     let run = |i: u64| {
-        let (method, k) = ((i / 3) as usize, (i % 3) as usize);
+        let method = (i / 3) as usize;
+        let k = (i % 3) as usize;
         let setup = |age| setup(i, size.differ[k], age);
         match METHODS.get(method) {
             Some((_, compare, age)) => reconcile(&Config { compare: *compare, ..Config::default() }, &narrow, setup(*age)),
@@ -114,7 +116,8 @@ pub fn paper(size: Size, runner: &Runner<'_>) -> Paper {
 /// Adds one verdict for bytes and one for round trips. A run that fails to reconcile yields NaN.
 fn verdicts(paper: &mut Paper, size: Size, method: &Method, differ: u64, cost: &Cost) {
     let (name, compare, age) = *method;
-    let (n, d) = (size.items as f64, differ as f64);
+    let n = size.items as f64;
+    let d = differ as f64;
     let expected = match (compare, age) {
         (Compare::Full, _) => full(n, d),
         (Compare::Recent { .. }, Age::Any) => full(n, d).shift(2.0 * CHECKSUM_BYTES, 100.0),
@@ -200,7 +203,8 @@ fn peel(newer: f64, d: f64) -> Expected {
 
 /// Returns the cost of a Merkle descent. At each level, a differing range is split if it has more than `leaf` items, else listed.
 fn merkle(n: f64, d: f64, leaf: u32) -> Expected {
-    let (mut bytes, mut levels) = (CHECKSUM_BYTES, 0.0);
+    let mut bytes = CHECKSUM_BYTES;
+    let mut levels = 0.0;
     // The probability that a differing range was not already listed at a higher level.
     let mut reached = 1.0;
     for level in 0..16 {
@@ -223,7 +227,8 @@ fn merkle(n: f64, d: f64, leaf: u32) -> Expected {
 /// expected item count in that case.
 fn leaf_probability(average: f64, leaf: u32) -> (f64, f64) {
     let mut p = libm::exp(-average);
-    let (mut sum, mut items) = (p, 0.0);
+    let mut sum = p;
+    let mut items = 0.0;
     for k in 1..=leaf {
         p *= average / f64::from(k);
         sum += p;

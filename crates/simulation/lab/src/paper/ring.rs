@@ -98,8 +98,10 @@ pub fn paper(size: Size, clock: Clock<'_>, runner: &Runner<'_>) -> Paper {
     let source =
         "Karger 1997, Thaler 1998, Lamping 2014, Eisenbud 2016, Mirrokni 2018: consistent hashing compared with bruit's ring";
     let batch = |i: u64| {
-        let (cluster, batch) = ((i / u64::from(BATCHES)) as usize, (i % u64::from(BATCHES)) as u32);
-        let (scheme, n) = (&SCHEMES[cluster / size.nodes.len()], size.nodes[cluster % size.nodes.len()]);
+        let cluster = (i / u64::from(BATCHES)) as usize;
+        let batch = (i % u64::from(BATCHES)) as u32;
+        let scheme = &SCHEMES[cluster / size.nodes.len()];
+        let n = size.nodes[cluster % size.nodes.len()];
         (scheme.run)(n, size.keys / BATCHES, batch, seeds, clock)
     };
     let batches = runner.numbered(size.runs(), batch);

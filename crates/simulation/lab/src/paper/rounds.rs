@@ -57,7 +57,8 @@ pub fn paper(sizes: &[u32], runs: u64, runner: &Runner<'_>) -> Paper {
             let measured = rounds_to_inform_all(mode.exchange, 1 << size, runs_for_size(*size, runs), runner);
             // Rounds are integers, so even identical runs determine the mean only to within half a round each.
             let min_error = 0.5 / (runs_for_size(*size, runs) as f64).sqrt();
-            let (formula, slack) = ((mode.formula)(x), 4.0 * measured.error().max(min_error));
+            let formula = (mode.formula)(x);
+            let slack = 4.0 * measured.error().max(min_error);
             let bar = mode.offset.map(|offset| formula + offset);
             let [low, high] = [bar[0] - slack, bar[1] + slack];
             let claim = format!("{}: {} at 2^{size}, rounds", mode.name, mode.theorem);
@@ -68,7 +69,8 @@ pub fn paper(sizes: &[u32], runs: u64, runner: &Runner<'_>) -> Paper {
         curves.push(Curve::new(mode.name, Style::Measured, hue, points));
         curves.push(Curve::theory(mode.theorem, hue, ends, mode.formula));
     }
-    let (x, y) = (Axis::log2("nodes"), Axis::linear("mean rounds to inform all nodes; bars: range allowed by the theorems"));
+    let x = Axis::log2("nodes");
+    let y = Axis::linear("mean rounds to inform all nodes; bars: range allowed by the theorems");
     paper.plots.push(Plot { title: "Rounds to spread a rumor".into(), x, y, curves });
     paper
 }

@@ -153,7 +153,8 @@ pub fn paper(each: u64, tolerance: f64, runner: &Runner<'_>) -> Paper {
     };
     let series = runner.numbered(runs, run_one);
     let (orders, unbounded) = series.split_at(ROWS.len() * each as usize);
-    let (mut claims, mut curves) = (Vec::new(), Vec::new());
+    let mut claims = Vec::new();
+    let mut curves = Vec::new();
     for (hue, (row, series)) in ROWS.iter().zip(orders.chunks(each as usize)).enumerate() {
         claims.extend(verdicts(row, Peaks::mean(series, Setup::PUBLISHED.end), tolerance));
         curves.push(curve(row, hue, &series[0]));

@@ -39,7 +39,8 @@ pub fn serf_rounds(n: u32, loss: f64) -> u32 {
 pub fn expected_rounds(n: u32, loss: f64) -> u32 {
     let n = f64::from(n);
     let missed = 1.0 - FANOUT * (1.0 - loss) / (n - 1.0);
-    let (mut informed, mut round) = (1.0, 0);
+    let mut informed = 1.0;
+    let mut round = 0;
     while informed < CONVERGED * n && n - informed >= 0.5 {
         informed += (n - informed) * (1.0 - libm::pow(missed, informed));
         round += 1;
@@ -72,12 +73,15 @@ pub fn paper(sizes: &[u32], runs: u64, runner: &Runner<'_>) -> Paper {
     let mut paper = Paper { source, notes: vec![NOTE.into()], ..Paper::default() };
     let mut curves = Vec::new();
     for (hue, loss_ppm) in LOSSES.into_iter().enumerate() {
-        let (loss, mut points) = (f64::from(loss_ppm) / 1e6, Vec::new());
+        let loss = f64::from(loss_ppm) / 1e6;
+        let mut points = Vec::new();
         for n in sizes.iter().copied() {
             let mut all = runner.seeded(runs, |seed| rounds(n, loss_ppm, seed));
             all.sort_unstable();
-            let (measured, group) = (f64::from(all[all.len() / 2]), format!("{n} members, {:.0} % loss", 100.0 * loss));
-            let (serf, expected) = (f64::from(serf_rounds(n, loss)), f64::from(expected_rounds(n, loss)));
+            let measured = f64::from(all[all.len() / 2]);
+            let group = format!("{n} members, {:.0} % loss", 100.0 * loss);
+            let serf = f64::from(serf_rounds(n, loss));
+            let expected = f64::from(expected_rounds(n, loss));
             let claim = format!("{group}: median rounds; the recurrence gives {expected}");
             paper.verdicts.push(Verdict::around(claim, measured, expected, 1.0));
             let claim = format!("{group}: rounds relative to the {serf} of Serf's formula");
@@ -89,7 +93,8 @@ pub fn paper(sizes: &[u32], runs: u64, runner: &Runner<'_>) -> Paper {
         curves.push(Curve::new(label("measured"), Style::Measured, hue, points));
         curves.push(Curve::theory(label("Serf's formula"), hue, ends, |n| serf_rounds(n as u32, loss).into()));
     }
-    let (x, y) = (Axis::log10("members"), Axis::linear("median rounds to inform 99.99 %"));
+    let x = Axis::log10("members");
+    let y = Axis::linear("median rounds to inform 99.99 %");
     paper.plots.push(Plot { title: "Convergence of a memberlist broadcast".into(), x, y, curves });
     paper
 }

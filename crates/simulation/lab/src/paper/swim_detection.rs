@@ -72,7 +72,8 @@ impl PingLog {
     pub fn waits(&self) -> Waits {
         let mut waits = Waits { whole: Mean::default(), time: Mean::default(), longest: 0.0 };
         for pings in &self.pinged {
-            let (mut whole, mut time) = (Mean::default(), Mean::default());
+            let mut whole = Mean::default();
+            let mut time = Mean::default();
             for crash in (0..(PERIODS - TAIL) * STEPS).step_by(STRIDE) {
                 let Some(first) = pings.get(pings.partition_point(|ping| *ping < crash)) else { continue };
                 // Assume that the ping is in the middle of its step.
@@ -116,7 +117,8 @@ pub fn suspected_after(config: &Config, seed: u64) -> f64 {
     let mut solo = solo(CRASH_GROUP, seed, config.clone());
     let phase = Rng::seeded(seed).between(Duration::ZERO, PERIOD);
     solo.run(2 * PERIOD + phase);
-    let (crash, first) = (solo.now(), Rc::new(Cell::new(None)));
+    let crash = solo.now();
+    let first = Rc::new(Cell::new(None));
     let sink = first.clone();
     solo.listen(move |at, _, event| {
         if matches!(event, Event::Suspected { .. }) {

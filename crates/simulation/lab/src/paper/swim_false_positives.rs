@@ -38,7 +38,8 @@ fn run(q: f64, k: u32, seed: u64) -> (u64, u64) {
     let mut solo = solo(MEMBERS, seed, probe_only_config(k));
     solo.set_loss(((1.0 - q) * 1e6 + 0.5) as u32);
     solo.run(2 * PERIOD);
-    let (mut failed, mut convicted) = (0, 0);
+    let mut failed = 0;
+    let mut convicted = 0;
     for _ in 0..PERIODS {
         // A probe that fails during a period was already in flight when the period began.
         let state = |swim: &Swim| (swim.probing(), swim.counters().probes_failed);
@@ -64,7 +65,8 @@ pub fn paper(tolerance: f64, runner: &Runner<'_>) -> Paper {
         let counts = runner.seeded(runs_of(q, k, tolerance), |seed| run(q, k, seed));
         let failed = Mean::of(&counts, |(failed, _)| *failed as f64 / per_run);
         let convicted = Mean::of(&counts, |(_, convicted)| *convicted as f64 / per_run);
-        let (b, others) = (failure_probability(q, k), f64::from(MEMBERS - 1));
+        let b = failure_probability(q, k);
+        let others = f64::from(MEMBERS - 1);
         let by_any = 1.0 - libm::pow(1.0 - b / others, others);
         let e = libm::exp(1.0);
         let row = format!("q={q} k={k}");

@@ -34,7 +34,10 @@ pub fn track_update(n: u32, retransmit: u32, synchronised: bool, seed: u64) -> M
     }
     solo.run(PERIOD / 2);
     let has_update = change_tags(&mut solo, (seed % u64::from(n)) as u32);
-    let (mut half, mut last, mut informed, mut step) = (None, 0, 1, 0);
+    let mut half = None;
+    let mut last = 0;
+    let mut informed = 1;
+    let mut step = 0;
     // With synchronised periods nothing happens between period boundaries, so one step per period is enough.
     let (span, steps) = if synchronised { (PERIOD, 1) } else { (PERIOD / 20, 20) };
     while informed < n && step < MAX_PERIODS * steps {

@@ -90,7 +90,8 @@ fn linear(low: f64, high: f64, wanted: usize) -> Vec<(f64, String)> {
     // If the data starts near zero, include zero.
     let low = if low > 0.0 && low < 0.4 * high { 0.0 } else { low };
     let step = round_step(if high > low { high - low } else { high.abs().max(1.0) } / wanted as f64);
-    let (first, last) = (libm::floor(low / step), libm::ceil(high / step));
+    let first = libm::floor(low / step);
+    let last = libm::ceil(high / step);
     let last = last.max(first + 1.0);
     (0..=(last - first) as i32).map(|i| (first + f64::from(i)) * step).map(|at| (at, format_number(at))).collect()
 }
@@ -103,7 +104,8 @@ fn round_step(min: f64) -> f64 {
 
 /// Returns ticks at powers of ten. If the range spans at most two decades, adds ticks at 2 and 5 times each power.
 fn decades(low: f64, high: f64, wanted: usize) -> Vec<(f64, String)> {
-    let (first, last) = (libm::floor(low) as i32, libm::ceil(high) as i32);
+    let first = libm::floor(low) as i32;
+    let last = libm::ceil(high) as i32;
     if last - first <= 2 {
         let all = (first..=last).flat_map(|power| [1.0, 2.0, 5.0].map(|times| times * libm::exp10(f64::from(power))));
         let marks: Vec<f64> = all.collect();
@@ -120,7 +122,8 @@ fn decades(low: f64, high: f64, wanted: usize) -> Vec<(f64, String)> {
 
 /// Returns ticks at powers of two that enclose the range.
 fn powers(low: f64, high: f64, wanted: usize) -> Vec<(f64, String)> {
-    let (first, last) = (libm::floor(low) as i32, libm::ceil(high) as i32);
+    let first = libm::floor(low) as i32;
+    let last = libm::ceil(high) as i32;
     spaced(first, last.max(first + 1), wanted).map(|power| (f64::from(power), format!("2{}", superscript(power)))).collect()
 }
 

@@ -23,11 +23,13 @@ impl Canvas {
 
     /// Draws a line between two points. A `dashed` line omits every other pair of dots.
     pub fn line(&mut self, from: [f64; 2], to: [f64; 2], dashed: bool) {
-        let ((x0, y0), (x1, y1)) = (self.dot(from[0], from[1]), self.dot(to[0], to[1]));
+        let (x0, y0) = self.dot(from[0], from[1]);
+        let (x1, y1) = self.dot(to[0], to[1]);
         let steps = x0.abs_diff(x1).max(y0.abs_diff(y1)).max(1);
         for step in 0..=steps {
             let between = |a: usize, b: usize| (a as f64 + (b as f64 - a as f64) * step as f64 / steps as f64).round() as usize;
-            let (x, y) = (between(x0, x1), between(y0, y1));
+            let x = between(x0, x1);
+            let y = between(y0, y1);
             if !dashed || x % 4 < 2 {
                 const BITS: [[u8; 4]; 2] = [[0x01, 0x02, 0x04, 0x40], [0x08, 0x10, 0x20, 0x80]];
                 self.dots[y / 4 * self.width + x / 2] |= BITS[x % 2][y % 4];

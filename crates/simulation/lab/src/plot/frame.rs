@@ -50,11 +50,13 @@ impl Plot {
     /// Draws the legend, wrapped into as many rows as needed, and returns the baseline of the last row.
     fn legend(&self, svg: &mut Svg, top: f64, page_width: f64) -> f64 {
         const SAMPLE: f64 = 30.0;
-        let (mut x, mut y) = (24.0, top);
+        let mut x = 24.0;
+        let mut y = top;
         for curve in &self.curves {
             let entry_width = SAMPLE + width(&curve.name) + 14.0;
             if x + entry_width > page_width - 12.0 && x > 24.0 {
-                (x, y) = (24.0, y + 22.0);
+                x = 24.0;
+                y = y + 22.0;
             }
             sample(svg, curve, [x, y - 4.5], SAMPLE - 8.0);
             svg.text(x + SAMPLE, y, Anchor::Start, "", &curve.name);
@@ -88,7 +90,8 @@ fn mark(svg: &mut Svg, curve: &Curve, at: [f64; 2], hue: &str) {
 
 impl Frame {
     fn grid(&self, svg: &mut Svg) {
-        let (right, bottom) = (self.left + self.width, self.top + HEIGHT);
+        let right = self.left + self.width;
+        let bottom = self.top + HEIGHT;
         for (share, text) in &self.y.ticks {
             let y = self.top + (1.0 - share) * HEIGHT;
             svg.line([self.left, y], [right, y], "grid");

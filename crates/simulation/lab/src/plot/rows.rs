@@ -66,7 +66,8 @@ const BOUND_WIDTH: f64 = 160.0;
 pub(super) fn draw(rows: &[Row], svg: &mut Svg, top: f64, page_width: f64) -> f64 {
     let widest = rows.iter().map(|row| width(&row.claim)).fold(120.0, f64::max);
     let label_width = widest.min(page_width * 0.43);
-    let (from, to) = (LEFT + label_width + 20.0, page_width - LEFT - VALUE_WIDTH - BOUND_WIDTH);
+    let from = LEFT + label_width + 20.0;
+    let to = page_width - LEFT - VALUE_WIDTH - BOUND_WIDTH;
     let at = |position: f64| from + (position + TRACK) / (2.0 * TRACK) * (to - from);
     let columns = [to + VALUE_WIDTH, page_width - LEFT];
     svg.text(LEFT, top + 12.0, Anchor::Start, "small soft", "claim");
@@ -112,12 +113,14 @@ pub fn text(rows: &[Row]) -> Vec<String> {
         let mut track = vec!['·'; CELLS];
         if row.values.is_some() && !row.is_exact() {
             track[cell(-1.0)..=cell(1.0)].fill('─');
-            (track[cell(-1.0)], track[cell(1.0)]) = ('├', '┤');
+            track[cell(-1.0)] = '├';
+            track[cell(1.0)] = '┤';
         } else {
             track[cell(0.0)] = '┼';
         }
         track[cell(row.position())] = if row.ok { '●' } else { '◆' };
-        let (claim, track): (&str, String) = (&row.claim, track.into_iter().collect());
+        let claim: &str = &row.claim;
+        let track: String = track.into_iter().collect();
         let fill = " ".repeat(label_width - claim.chars().count());
         format!("{claim}{fill}  {track}  {:>12}  {}", row.measured(), row.bound())
     };

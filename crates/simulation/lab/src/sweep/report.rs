@@ -25,7 +25,9 @@ impl Figure {
     }
 
     fn of(values: impl Iterator<Item = f64>) -> Figure {
-        let (mut mean, mut first, mut runs) = (Mean::default(), None, 0);
+        let mut mean = Mean::default();
+        let mut first = None;
+        let mut runs = 0;
         for value in values {
             // Accumulate offsets from the first value, so that rounding in the sum of squares does not swamp a small variance.
             mean.add(value - *first.get_or_insert(value));
@@ -221,6 +223,7 @@ pub fn report(mut rows: Vec<Row>) -> Result<Report, String> {
 fn list_runs(mut runs: impl Iterator<Item = u64>, of: u64, problem: &str) -> Option<String> {
     let listed: Vec<String> = runs.by_ref().take(MAX_LISTED).map(|run| run.to_string()).collect();
     let more = runs.count();
-    let (count, listed) = (listed.len() + more, listed.join(", ") + if more > 0 { ", ..." } else { "" });
+    let count = listed.len() + more;
+    let listed = listed.join(", ") + if more > 0 { ", ..." } else { "" };
     (count > 0).then(|| format!("{count} of {of} runs are {problem}: {listed}"))
 }

@@ -60,7 +60,9 @@ impl Sweep {
         let mut differences: Vec<String> = keys.into_iter().map(describe).collect();
         let first = self.cells[0].experiment.seed;
         if row.seed.wrapping_sub(first) >= self.runs {
-            let (seed, runs, last) = (row.seed, self.runs, first.wrapping_add(self.runs - 1));
+            let seed = row.seed;
+            let runs = self.runs;
+            let last = first.wrapping_add(self.runs - 1);
             differences.push(format!(
                 "seed is {seed} in the file, but {first} to {last} in this command (--seed {first} --runs {runs})"
             ));

@@ -108,7 +108,9 @@ impl Row {
     pub fn cell(&self) -> Result<Cell, String> {
         let setup: Setup = self.setup.parse()?;
         let mut experiment = Experiment { horizon: self.horizon.max(self.cycles), ..Experiment::new(0, self.seed) };
-        let (nodes, loss, churn) = (self.nodes.to_string(), self.loss.to_string(), self.churn.to_string());
+        let nodes = self.nodes.to_string();
+        let loss = self.loss.to_string();
+        let churn = self.churn.to_string();
         let given = [
             ("nodes", Some(&nodes)),
             ("loss", Some(&loss)),

@@ -112,7 +112,8 @@ impl EdgeList {
 impl<'a> Edges<'a> {
     /// Reads all edges. Also returns the line of the header, if there is one.
     fn read(text: &'a str) -> Result<(Edges<'a>, Option<usize>), String> {
-        let (separator, mut edges) = (Separator::infer(text), Edges::default());
+        let separator = Separator::infer(text);
+        let mut edges = Edges::default();
         let at = |number: usize| move |cause: String| format!("line {number}: {cause}");
         let mut lines = fields::lines(text);
         let Some((first_number, first_line)) = lines.next() else { return Ok((edges, None)) };
@@ -122,7 +123,8 @@ impl<'a> Edges<'a> {
         if shifted.is_none() {
             ends(&first, [0, 1], separator).map_err(at(first_number))?;
         }
-        let (columns, mut second) = (shifted.unwrap_or([0, 1]), None);
+        let columns = shifted.unwrap_or([0, 1]);
+        let mut second = None;
         // A repetition of the first line is a duplicate edge, or the header of a concatenated file.
         for (number, line) in lines.filter(|(_, line)| *line != first_line) {
             let fields = separator.split(line, columns[0].max(columns[1]) + 1);

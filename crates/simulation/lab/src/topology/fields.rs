@@ -79,7 +79,8 @@ impl Separator {
             Separator::Blank if has_tabs() => '\t',
             Separator::Blank => ' ',
         };
-        let (mut fields, mut rest) = (Vec::new(), Some(line));
+        let mut fields = Vec::new();
+        let mut rest = Some(line);
         while let Some(text) = rest.filter(|_| fields.len() < limit) {
             let (field, after) = first_field(text.trim_start(), delimiter)?;
             rest = after;

@@ -61,7 +61,8 @@ impl Graph {
     fn sort_and_deduplicate(&mut self) {
         let mut kept = 0;
         for node in 0..self.nodes() {
-            let (row, start) = (self.row(node), kept);
+            let row = self.row(node);
+            let start = kept;
             self.peers[row.clone()].sort_unstable();
             for at in row {
                 if kept == start || self.peers[kept - 1] != self.peers[at] {
@@ -112,7 +113,8 @@ impl Graph {
     /// Measures the extent in linear time. Two nodes are connected through the root of their breadth-first tree, so twice the
     /// depth of that tree bounds their distance.
     pub(super) fn extent(&self) -> Extent {
-        let (mut extent, mut depths) = (Extent::default(), vec![(0, 0); self.nodes() as usize]);
+        let mut extent = Extent::default();
+        let mut depths = vec![(0, 0); self.nodes() as usize];
         self.breadth_first(|node, parent| {
             let degree = self.row(node).len() as u64;
             let (hops, degrees) = parent.map_or((0, 0), |parent| depths[parent as usize]);
@@ -126,7 +128,8 @@ impl Graph {
 
     /// Calls `visit` with every node and its parent, one component after the other. The first node of a component has no parent.
     fn breadth_first(&self, mut visit: impl FnMut(u32, Option<u32>)) {
-        let (mut seen, mut queue) = (vec![false; self.nodes() as usize], std::collections::VecDeque::new());
+        let mut seen = vec![false; self.nodes() as usize];
+        let mut queue = std::collections::VecDeque::new();
         let mut is_new = |node: &u32| !std::mem::replace(&mut seen[*node as usize], true);
         for root in 0..self.nodes() {
             queue.extend(is_new(&root).then_some((root, None)));

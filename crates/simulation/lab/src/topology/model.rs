@@ -71,7 +71,8 @@ impl Model {
 
     /// Returns the extent of a graph of `nodes` nodes. For the random models it is an estimate with a margin.
     pub(super) fn extent(self, nodes: u32) -> Extent {
-        let (width, log) = (u64::from(Model::grid_width(nodes)), u64::from(nodes.max(2).ilog2()));
+        let width = u64::from(Model::grid_width(nodes));
+        let log = u64::from(nodes.max(2).ilog2());
         let regular = |diameter, degree| Extent { diameter, path_degrees: diameter * degree, max_degree: degree };
         match self {
             Model::Ring => regular(u64::from(nodes / 2), 2),

@@ -80,7 +80,8 @@ impl LinkTraffic {
 
     /// Summarises the traffic of all links.
     pub fn summary(&self) -> LinkSummary {
-        let (mut summary, mut total) = (LinkSummary::default(), 0);
+        let mut summary = LinkSummary::default();
+        let mut total = 0;
         for Link { messages, .. } in self.links() {
             total += messages;
             summary.unused += u64::from(messages == 0);

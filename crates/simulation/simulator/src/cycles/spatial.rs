@@ -43,7 +43,9 @@ impl FromSite {
 
     /// Draws a distance rank among the other sites, 1 being the nearest, from the density `x^-a` on 1 to n.
     fn rank(&self, rng: &mut Rng) -> u32 {
-        let (n, a, u) = (f64::from(self.line.n), self.line.exponent, fraction(rng));
+        let n = f64::from(self.line.n);
+        let a = self.line.exponent;
+        let u = fraction(rng);
         let x = if (a - 1.0).abs() < 1e-9 {
             libm::exp(u * libm::log(n))
         } else {
@@ -53,8 +55,10 @@ impl FromSite {
     }
 
     fn weighted(&self, rng: &mut Rng) -> PeerId {
-        let (left, right) = (self.at, self.line.n - 1 - self.at);
-        let (rank, near) = (self.rank(rng), left.min(right));
+        let left = self.at;
+        let right = self.line.n - 1 - self.at;
+        let rank = self.rank(rng);
+        let near = left.min(right);
         // There are two sites at each distance up to the nearer end of the line, and one at each greater distance.
         let (distance, to_the_left) =
             if rank <= 2 * near { (rank.div_ceil(2), rng.below(2) == 0) } else { (rank - near, left > right) };

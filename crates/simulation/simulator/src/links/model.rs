@@ -72,12 +72,14 @@ impl LinkModel {
 
     /// Maps random bits to a delay by linear interpolation. The outermost cells are computed exactly.
     fn quantile(&self, bits: u64) -> u64 {
-        let (cell, rest) = ((bits >> 52) as usize, (bits >> 20) & u64::from(u32::MAX));
+        let cell = (bits >> 52) as usize;
+        let rest = (bits >> 20) & u64::from(u32::MAX);
         if cell == 0 || cell == CELLS - 1 {
             let part = (rest as f64 + 0.5) / (1_u64 << 32) as f64;
             return self.exceeded((cell as f64 + part) / CELLS as f64);
         }
-        let (high, low) = (u64::from(self.quantiles[cell]), u64::from(self.quantiles[cell + 1]));
+        let high = u64::from(self.quantiles[cell]);
+        let low = u64::from(self.quantiles[cell + 1]);
         high - (((high - low) * rest) >> 32)
     }
 
@@ -158,7 +160,8 @@ impl Links {
 
 /// Returns the value that a standard normal variable exceeds with probability `p`, by bisection to one part in 2^40.
 fn deviation(p: f64) -> f64 {
-    let (mut low, mut high) = (-MAX_DEVIATIONS, MAX_DEVIATIONS);
+    let mut low = -MAX_DEVIATIONS;
+    let mut high = MAX_DEVIATIONS;
     for _ in 0..44 {
         let middle = (low + high) / 2.0;
         if 0.5 * libm::erfc(middle * std::f64::consts::FRAC_1_SQRT_2) > p {

@@ -20,7 +20,8 @@ impl Add for SentTraffic {
     type Output = SentTraffic;
 
     fn add(self, other: SentTraffic) -> SentTraffic {
-        let (packets, bytes) = (self.packets + other.packets, self.bytes + other.bytes);
+        let packets = self.packets + other.packets;
+        let bytes = self.bytes + other.bytes;
         SentTraffic { packets, bytes, largest: self.largest.max(other.largest) }
     }
 }
@@ -46,7 +47,8 @@ impl<M> Meter<M> {
 
     /// Records the messages that a node sends to one peer in one turn, and returns their size in bytes.
     pub(super) fn record(&mut self, messages: &[M]) -> usize {
-        let (before, mut filled) = (self.sent_traffic.bytes, 0);
+        let before = self.sent_traffic.bytes;
+        let mut filled = 0;
         for size in messages.iter().map(self.size) {
             if filled > 0 && filled + size > DEFAULT_PACKET {
                 self.close(filled);

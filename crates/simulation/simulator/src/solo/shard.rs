@@ -120,7 +120,8 @@ impl<P: Protocol> Shard<P> {
     /// Replaces node `i` and returns the old protocol. The new node is up, has no timers, and inherits the RNG.
     pub(super) fn replace(&mut self, i: u32, protocol: P) -> P {
         let host = &mut self.hosts[(i - self.first) as usize];
-        (host.timers, host.up) = (Timers::default(), true);
+        host.timers = Timers::default();
+        host.up = true;
         if let Some(mid_send) = &mut self.mid_send {
             mid_send.replaced(i);
         }
@@ -277,9 +278,13 @@ impl<P: Protocol> Shard<P> {
         observer: &mut impl Observer<P>,
         f: impl FnOnce(&mut P, &mut Context<'_, P>) -> R,
     ) -> R {
-        let (time, me) = (Time(now), self.first + i);
+        let time = Time(now);
+        let me = self.first + i;
         let Host { protocol, rng, timers, .. } = &mut self.hosts[i as usize];
-        let (outbox, connects, emitted, ids) = (&mut self.outbox, &mut self.connects, &mut self.emitted, &mut self.ids);
+        let outbox = &mut self.outbox;
+        let connects = &mut self.connects;
+        let emitted = &mut self.emitted;
+        let ids = &mut self.ids;
         let mut effects = EffectSink { now: time, effects: 0, timers, outbox, connects, emitted, me, ids };
         let result = f(protocol, &mut Context::new(time, common.wall(now), rng, &common.overlay.view(me), &mut effects));
         self.flush_outbox(common, now, (i, sender), observer);
@@ -294,10 +299,15 @@ impl<P: Protocol> Shard<P> {
         (i, sender): (u32, Option<u32>),
         observer: &mut impl Observer<P>,
     ) {
-        let (time, wall, me) = (Time(now), common.wall(now), self.first + i);
+        let time = Time(now);
+        let wall = common.wall(now);
+        let me = self.first + i;
         let view = common.overlay.view(me);
         let Host { protocol, rng, timers, count, up } = &mut self.hosts[i as usize];
-        let (outbox, connects, emitted, ids) = (&mut self.outbox, &mut self.connects, &mut self.emitted, &mut self.ids);
+        let outbox = &mut self.outbox;
+        let connects = &mut self.connects;
+        let emitted = &mut self.emitted;
+        let ids = &mut self.ids;
         let mut effects = EffectSink { now: time, effects: 0, timers, outbox, connects, emitted, me, ids };
         while let Some(refused) = effects.connects.pop() {
             let mut cx = Context::new(time, wall, rng, &view, &mut effects);
@@ -321,7 +331,8 @@ impl<P: Protocol> Shard<P> {
             let bytes = self.meter.as_mut().map_or(packet.len() * effect_sink::MESSAGE_SIZE, |meter| meter.record(&packet));
             let Some(to) = node else { continue };
             *count = count.wrapping_add(1);
-            let (mut packet_rng, mut none) = (common.packet_rng(me, *count), Uplink::default());
+            let mut packet_rng = common.packet_rng(me, *count);
+            let mut none = Uplink::default();
             let uplink = self.uplinks.get_mut(i as usize).unwrap_or(&mut none);
             let arrives =
                 common.model.transmit((me, to), leaves, bytes, uplink, &mut packet_rng).filter(|_| common.passes(me, to));

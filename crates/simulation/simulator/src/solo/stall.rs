@@ -27,7 +27,8 @@ impl Stalls {
 
     /// Returns the time at which a node's I/O next flows, which is `now` if it is not stalled.
     pub(super) fn passes(&self, node: u32, now: u64) -> u64 {
-        let (block, open) = (self.block.as_micros() as u64, self.open.as_micros() as u64);
+        let block = self.block.as_micros() as u64;
+        let open = self.open.as_micros() as u64;
         let Some(since) = now.checked_sub(self.from.0).filter(|_| node < self.nodes) else { return now };
         now + block.saturating_sub(since % (block + open))
     }

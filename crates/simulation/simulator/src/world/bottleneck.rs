@@ -42,7 +42,8 @@ impl Bottleneck {
     pub(crate) fn force(&mut self, host: u32, at: u64, bytes: usize) -> u64 {
         self.offered += bytes as u64;
         let Some(bandwidth) = self.bandwidth else { return 0 };
-        let (wait, time) = (self.wait(host, at), transmission(bandwidth, bytes));
+        let wait = self.wait(host, at);
+        let time = transmission(bandwidth, bytes);
         self.sender = (host, self.own(host) + time);
         self.added += time;
         wait + time

@@ -107,7 +107,9 @@ where
         }
         self.writing.clear();
         self.written_at = 0;
-        (self.paused, self.wake, self.held_packets) = (None, None, 0);
+        self.paused = None;
+        self.wake = None;
+        self.held_packets = 0;
         let held = std::mem::take(&mut self.held);
         let is_host_up = shared.network.hosts[self.me as usize] == HostStatus::Down;
         let (mut net, streams) = self.net(at, shared);
@@ -468,7 +470,8 @@ where
         let takes = DISK_LATENCY[self.disk_rng.below(DISK_LATENCY.len() as u32) as usize];
         self.written_at = self.written_at.max(at) + takes;
         self.writing.push_back((receipt, batch));
-        let (after, generation) = (self.written_at - at, self.generation);
+        let after = self.written_at - at;
+        let generation = self.generation;
         let (mut net, _) = self.net(at, shared);
         net.later(after, Input::Stored { generation });
     }

@@ -155,7 +155,9 @@ impl Streams {
             // A SYN that is retransmitted while its SYN-ACK is in flight is answered twice. The duplicate is ignored.
             Segment::SynAck if half.open => None,
             Segment::SynAck => {
-                (half.open, half.tries, half.retry) = (true, 0, None);
+                half.open = true;
+                half.tries = 0;
+                half.retry = None;
                 Some(StreamEvent::Opened(stream))
             }
             Segment::Data(bytes) => {
@@ -307,14 +309,16 @@ fn transmit(net: &mut NetContext<'_>, peer: u32, item: Out) -> (Option<(Segment,
     match item {
         Out::Fin => send(0).map_or((None, Some(Out::Fin)), |queued| (Some((Segment::Fin, queued)), None)),
         Out::Bytes(mut bytes) => {
-            let (mut sent, mut queued) = (0, 0);
+            let mut sent = 0;
+            let mut queued = 0;
             while sent < bytes.len() {
                 let payload = MAX_SEGMENT_PAYLOAD.min(bytes.len() - sent);
                 let Some(delay) = send(payload) else {
                     let rest = bytes.split_off(sent);
                     return ((sent > 0).then_some((Segment::Data(bytes), queued)), Some(Out::Bytes(rest)));
                 };
-                (sent, queued) = (sent + payload, delay);
+                sent = sent + payload;
+                queued = delay;
             }
             (Some((Segment::Data(bytes), queued)), None)
         }

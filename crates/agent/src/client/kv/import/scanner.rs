@@ -69,7 +69,8 @@ impl<R: BufRead> Scanner<R> {
             match (self.array, next?) {
                 (Some((container, _)), Some(b']')) => {
                     self.input.consume(1);
-                    (self.array, self.position.entry) = (None, None);
+                    self.array = None;
+                    self.position.entry = None;
                     if container == Container::Etcd {
                         self.etcd_members(false)?;
                     }
@@ -151,7 +152,9 @@ impl<R: BufRead> Scanner<R> {
 
     /// Appends the rest of a JSON value to `text`, of which `depth` brackets are open.
     fn copy_value(&mut self, mut depth: usize) -> Result<(), String> {
-        let (mut in_string, mut escaped, mut done) = (false, false, false);
+        let mut in_string = false;
+        let mut escaped = false;
+        let mut done = false;
         while !done {
             let buffer = self.input.fill_buf().map_err(|e| e.to_string())?;
             if buffer.is_empty() {

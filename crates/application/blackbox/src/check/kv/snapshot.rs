@@ -48,7 +48,8 @@ pub(crate) fn disagreements(replicas: &[Replica], elapsed: Duration) -> Vec<(Rul
         let (Some(expected), Some(keys)) = (&first.keys, &replica.keys) else { continue };
         let before = findings.len();
         for (key, a, b) in pairs(expected, keys) {
-            let (left_a, left_b) = (a.and_then(|stored| stored.ttl_left), b.and_then(|stored| stored.ttl_left));
+            let left_a = a.and_then(|stored| stored.ttl_left);
+            let left_b = b.and_then(|stored| stored.ttl_left);
             // No delay can be longer than the round, so only a wrong clock can separate two expiry times by more.
             let expire_together = match (left_a, left_b) {
                 (Some(a), Some(b)) => a.abs_diff(b) <= elapsed + LATE_EXPIRY,

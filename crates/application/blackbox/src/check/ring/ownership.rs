@@ -29,7 +29,8 @@ fn assign(members: NodeSet, renamed: NodeSet) -> Ring {
         pairs.extend((0..SLOTS).map(|slot| (mix(id ^ mix(slot as u64 + 1)), slot, node)));
     }
     pairs.sort_unstable_by_key(|(weight, ..)| Reverse(*weight));
-    let (mut owners, mut loads) = (vec![None; SLOTS], [0; 8]);
+    let mut owners = vec![None; SLOTS];
+    let mut loads = [0; 8];
     for (_, slot, node) in pairs {
         if owners[slot].is_none() && loads[node.0] < limit {
             owners[slot] = Some(node);

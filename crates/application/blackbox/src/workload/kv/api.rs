@@ -57,7 +57,8 @@ impl<'a> Api<'a> {
     }
 
     pub(super) fn list(&self, prefix: &str) -> ReadOutcome {
-        let (mut keys, mut after) = (Listing::new(), String::new());
+        let mut keys = Listing::new();
+        let mut after = String::new();
         loop {
             let path = format!("/v1/kv?prefix={prefix}&limit={PAGE_KEYS}&cut={PREVIEW_BYTES}{after}");
             let page = match self.cx.client.get(self.node, &path) {
@@ -103,13 +104,16 @@ impl<'a> Api<'a> {
         };
         let mut body = json!({ "changes": mutations.iter().map(change).collect::<Vec<_>>() });
         if ack > 1 {
-            (body["ack"], body["wait"]) = (ack.into(), ACK_WAIT.into());
+            body["ack"] = ack.into();
+            body["wait"] = ACK_WAIT.into();
         }
         self.cx.client.send_json(self.node, "POST", "/v1/kv", &body)
     }
 
     fn write_cli(&self, mutation: &Mutation, ack: usize) -> WriteOutcome {
-        let (text, ttl, ack_text) = (mutation.value.map(value::text), mutation.ttl.map(milliseconds), ack.to_string());
+        let text = mutation.value.map(value::text);
+        let ttl = mutation.ttl.map(milliseconds);
+        let ack_text = ack.to_string();
         let mut args = vec!["kv", if text.is_some() { "put" } else { "del" }, &mutation.key];
         args.extend(text.as_deref());
         args.extend(ttl.iter().flat_map(|ttl| ["--ttl", ttl]));
@@ -178,7 +182,8 @@ fn write_outcome(result: Result<Response, HttpError>, ack: usize) -> WriteOutcom
     match result {
         Ok(response) if response.status == 200 => acknowledgement(&response.json(), ack),
         Ok(response) => {
-            let (status, code) = (response.status, response.problem_code());
+            let status = response.status;
+            let code = response.problem_code();
             let is_refused = matches!(status, 400..500 | 507) || NOT_SYNCED.contains(&code.as_str());
             let reason = format!("{status} {code}");
             if is_refused { WriteOutcome::Refused(reason) } else { WriteOutcome::Unknown(reason) }

@@ -45,7 +45,8 @@ impl Watcher {
         let connected = cx.history.now();
         let path = format!("/v1/database/stream?prefix={PREFIX}&cut={PREVIEW_BYTES}");
         let Some(mut stream) = cx.client.events(self.node, &path, cursor) else { return };
-        let (mut in_gap, mut received) = (false, 0);
+        let mut in_gap = false;
+        let mut received = 0;
         while !cx.is_stopped()
             && let Some(event) = stream.next()
         {
@@ -60,7 +61,8 @@ impl Watcher {
             in_gap = matches!(notification, Notification::Gap) || (in_gap && !completes_listing);
             cx.history.record(cx.history.now(), history::Event::Kv(Event::Watch(self.node, notification)));
             if completes_listing {
-                let (scope, outcome) = (Scope::Prefix(PREFIX.into()), ReadOutcome::Answered(view.0.clone()));
+                let scope = Scope::Prefix(PREFIX.into());
+                let outcome = ReadOutcome::Answered(view.0.clone());
                 let read = Read { node: self.node, interface: Interface::Watch, scope, outcome };
                 cx.history.record(connected, history::Event::Kv(Event::Read(read)));
             }

@@ -29,7 +29,8 @@ pub(super) fn serve(cx: &Context, node: Node, listener: &TcpListener) {
 
 fn serve_connection(cx: &Context, node: Node, mut connection: TcpStream) -> io::Result<()> {
     connection.set_read_timeout(Some(IDLE_INTERVAL))?;
-    let (mut pending, mut chunk) = (Vec::new(), [0; 4096]);
+    let mut pending = Vec::new();
+    let mut chunk = [0; 4096];
     while !cx.is_stopped() {
         match connection.read(&mut chunk) {
             Ok(0) => break,

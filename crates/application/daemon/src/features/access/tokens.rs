@@ -34,7 +34,8 @@ pub(super) fn add(tokens: &mut BTreeMap<String, Token>, texts: &[String]) -> Res
 }
 
 fn parse(name: &str, fields: &[String]) -> Result<Token, String> {
-    let (mut hashes, mut scopes) = (Vec::new(), Vec::new());
+    let mut hashes = Vec::new();
+    let mut scopes = Vec::new();
     for (field, value) in fields.iter().filter_map(|field| field.split_once('=')) {
         match field {
             _ if same_name(field, "hash") => hashes.push(value.parse()?),

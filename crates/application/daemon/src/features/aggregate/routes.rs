@@ -182,7 +182,8 @@ async fn watch(
     params: Params,
 ) -> Result<Sse<impl Stream<Item = Result<Event, Infallible>>>, Problem> {
     let request = AggregateQuery::read(params, &PARAMS)?;
-    let (query, permit) = (request.query(&name)?, bruit_observer::permit(&agent.observer)?);
+    let query = request.query(&name)?;
+    let permit = bruit_observer::permit(&agent.observer)?;
     // Query once up front, so that an unknown gauge fails immediately, as it does in `get`.
     let first = Some(agent.node.aggregate().query(query.clone(), request.wait).await?);
     let source = if request.function.is_none_or(AggregateFn::fits_standing_query) {

@@ -65,7 +65,8 @@ fn skip_data(decoder: &mut BinDecoder<'_>) -> Result<(), DecodeError> {
 
 /// Reads the fields of a record that precede its data, and returns them if it is an OPT record.
 fn read_record(decoder: &mut BinDecoder<'_>) -> Result<Option<(Name, ClientEdns)>, DecodeError> {
-    let (owner, record_type) = (Name::read(decoder)?, RecordType::read(decoder)?);
+    let owner = Name::read(decoder)?;
+    let record_type = RecordType::read(decoder)?;
     let max_payload = decoder.read_u16()?.unverified();
     let [_, version, flags, _] = decoder.read_u32()?.unverified().to_be_bytes();
     Ok((record_type == RecordType::OPT).then_some((owner, ClientEdns { max_payload, version, dnssec_ok: flags & 0x80 != 0 })))

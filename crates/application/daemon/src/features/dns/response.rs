@@ -88,7 +88,8 @@ impl<'a> Response<'a> {
             Transport::Tcp => u16::MAX,
         };
         let reserved = if edns.is_some() { OPT_SIZE + extended_error.map_or(0, |_| EXTENDED_ERROR_SIZE) } else { 0 };
-        let (limit, summary) = (usize::from(max_size) - reserved, Summary { code, extended_error, is_truncated: false });
+        let limit = usize::from(max_size) - reserved;
+        let summary = Summary { code, extended_error, is_truncated: false };
         Response { encoder, header: Header { metadata, counts }, header_place, edns, limit, transport, ttl, summary }
     }
 

@@ -144,7 +144,9 @@ impl DnsServer {
     }
 
     async fn serve_datagrams(self: Arc<Self>, socket: Socket) {
-        let (mut request, mut response, mut rng) = (vec![0; MAX_DATAGRAM], Vec::new(), new_rng());
+        let mut request = vec![0; MAX_DATAGRAM];
+        let mut response = Vec::new();
+        let mut rng = new_rng();
         loop {
             let Ok((length, route)) = socket.receive(&mut request).await else {
                 self.pause_after_error().await;

@@ -121,7 +121,8 @@ impl AgentKeys {
     pub(super) async fn handle(&self, request: Request) -> Option<Reply> {
         let mut state = self.state.lock().await;
         let mut keys = state.required_keys()?.clone();
-        let (mut error, mut key) = (None, None);
+        let mut error = None;
+        let mut key = None;
         match request {
             Request::Status => self.save_if_unsaved(&mut state).await,
             Request::Fetch(id) => key = keys.export(id),
@@ -143,7 +144,8 @@ impl AgentKeys {
         };
         let members = self.node.handle().inspect(count).await.ok()? as u32;
         let error = error.or_else(|| self.storage_problem());
-        let (last_leave, retired) = (last_leave(&self.node.history().await.ok()?), state.required_keys()?.retired());
+        let last_leave = last_leave(&self.node.history().await.ok()?);
+        let retired = state.required_keys()?.retired();
         Some(Reply { status: self.status(&state)?, members, last_leave, retired, error, key })
     }
 

@@ -71,7 +71,8 @@ async fn send(keys: &AgentKeys, to: PeerId, message: Message) -> Option<()> {
 }
 
 async fn ask(keys: Arc<AgentKeys>, member: PeerId, request: Request, deadline: Instant) -> Option<Reply> {
-    let (number, (waiter, reply)) = (u64::from_ne_bytes(random()), oneshot::channel());
+    let number = u64::from_ne_bytes(random());
+    let (waiter, reply) = oneshot::channel();
     {
         let mut pending = keys.pending.lock();
         pending.retain(|_, waiter| !waiter.is_closed());

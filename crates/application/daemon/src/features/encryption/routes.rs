@@ -85,7 +85,8 @@ async fn export(
     };
     info!(target: LOG, key = %id, by = %caller, "key exported");
     // Built by hand in one allocation, which is zeroed once it has been sent.
-    let (file, start) = (key.print(), format!(r#"{{"key":"{id}","secret":""#));
+    let file = key.print();
+    let start = format!(r#"{{"key":"{id}","secret":""#);
     let json = Zeroizing::new([start.as_str(), file.lines().last().unwrap_or_default(), r#""}"#].concat().into_bytes());
     Ok(([(header::CONTENT_TYPE, "application/json"), (header::CACHE_CONTROL, "no-store")], Bytes::from_owner(json)))
 }

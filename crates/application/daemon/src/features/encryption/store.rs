@@ -63,7 +63,8 @@ pub(super) fn merge(keys: &mut Option<Keys>, file: Option<&KeyRing>) -> bool {
     let keys = keys.get_or_insert_with(|| Keys::new(file));
     let primary = keys.status().primary();
     let is_changed = keys.merge_file(file);
-    let (retired, used) = (keys.retired_in_file(), keys.status().keys);
+    let retired = keys.retired_in_file();
+    let used = keys.status().keys;
     if keys.has_rotated() && !used.contains(&primary) {
         warn!(target: LOG, dropped = %primary, ?used, "the key file has changed and replaces the stored primary key");
     }

@@ -81,7 +81,8 @@ async fn assess(agent: &Agent, replies: &mut BTreeMap<PeerId, Reply>) -> Result<
     }
     let mut retired = BTreeSet::new();
     for (member, status) in members {
-        let (name, reply) = (member.record.name(), replies.get(&member.id()).filter(|_| member.status.is_live()).cloned());
+        let name = member.record.name();
+        let reply = replies.get(&member.id()).filter(|_| member.status.is_live()).cloned();
         let reason = match (member.status, status, &reply) {
             // An agent also leaves when it is stopped for a restart.
             (Liveness::Left, ..) => Some(Reason::Left),

@@ -45,7 +45,8 @@ pub(super) async fn reachability(State(agent): State<Arc<Agent>>) -> JsonResult<
     }
     let pings = others.into_iter().map(|name| ping_with_retries(Arc::clone(&agent), name));
     let results: Vec<_> = stream::iter(pings).buffer_unordered(MAX_CONCURRENT_PINGS).collect().await;
-    let (mut rtts, mut silent) = (Vec::new(), Vec::new());
+    let mut rtts = Vec::new();
+    let mut silent = Vec::new();
     for (name, outcome) in results {
         match outcome? {
             Some(Some(rtt)) => rtts.push(rtt.as_micros() as u64),

@@ -14,13 +14,15 @@ use std::time::SystemTime;
 /// Returns the member's last suspicion: the accusers, the local probe's steps, phi and local health at the time, and the outcome.
 pub(super) async fn why(State(agent): State<Arc<Agent>>, Path(name): Path<String>) -> JsonResult<Explanation> {
     let node = &agent.node;
-    let (member, case) = (node.member(&name).await?, node.last_suspicion(&name).await?);
+    let member = node.member(&name).await?;
+    let case = node.last_suspicion(&name).await?;
     if member.is_none() && case.is_none() {
         return Err(Problem::unknown_member(&name));
     }
     let recorded = node.state().phi_when_suspected(&name).await?;
     let pulse = node.state().phi().await?.get(&bruit::PeerId::named(&name)).copied().flatten();
-    let (names, clock) = (Names::of(node).await?, Clock::of(&agent));
+    let names = Names::of(node).await?;
+    let clock = Clock::of(&agent);
     // Ignore a phi value that was recorded for an earlier suspicion.
     let phi = case
         .as_ref()

@@ -7,7 +7,8 @@ use std::collections::BTreeSet;
 
 /// Combines `changes` into one atomic write.
 pub fn write(changes: &[Change]) -> Result<Write, String> {
-    let (mut write, mut keys) = (Write::new(), BTreeSet::new());
+    let mut write = Write::new();
+    let mut keys = BTreeSet::new();
     for change in changes {
         let with_key = |why: String| format!("{:?}: {}", bruit_http::abridge(&change.key), bruit_http::abridge(&why));
         // Two changes to one key would have the same version, so replicas could not order them.

@@ -185,7 +185,8 @@ fn space_problem(bytes: u64, tombstone_bytes: u64, limit: u64) -> Option<String>
 
 /// Logs why the store is unavailable whenever the reason changes, and when it is available again.
 pub(super) async fn log_sync_state(node: Node) {
-    let (mut logged, mut rounds) = (None, 0);
+    let mut logged = None;
+    let mut rounds = 0;
     while let Ok(status) = node.kv().sync_status().await {
         let is_unavailable = !status.state.is_readable() || status.awaiting == Some(Awaiting::Merge);
         let reason = is_unavailable.then_some((status.state, status.awaiting));

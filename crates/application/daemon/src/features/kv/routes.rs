@@ -39,7 +39,8 @@ pub(super) fn routes() -> Routes<Arc<Agent>> {
 
 /// Returns the replica's sync state and size, and the other members that hold the database.
 async fn status(State(agent): State<Arc<Agent>>) -> JsonResult<ReplicaStatus> {
-    let (status, names) = (agent.node.kv().status().await?, Names::of(&agent.node).await?);
+    let status = agent.node.kv().status().await?;
+    let names = Names::of(&agent.node).await?;
     let named = |peers: &[bruit::PeerId]| {
         let mut names: Vec<String> = peers.iter().map(|peer| names.name(*peer)).collect();
         names.sort_unstable();

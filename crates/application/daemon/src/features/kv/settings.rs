@@ -20,7 +20,8 @@ const UNITS: [(&str, u32); 4] = [("k", 1), ("m", 2), ("g", 3), ("t", 4)];
 fn size(text: &str) -> Option<u64> {
     let bare = text.trim().replace('_', "").to_lowercase();
     let digits = bare.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(bare.len());
-    let (number, unit) = (bare[..digits].parse::<f64>().ok()?, bare[digits..].trim());
+    let number = bare[..digits].parse::<f64>().ok()?;
+    let unit = bare[digits..].trim();
     let short = unit.trim_end_matches("bytes").trim_end_matches('b').trim_end_matches('i');
     let power = if short.is_empty() { 0 } else { UNITS.iter().find(|x| x.0 == short)?.1 };
     Some((number * 1024_f64.powi(power as i32)) as u64)
@@ -40,7 +41,8 @@ fn max(settings: &mut Settings, texts: &mut Vec<String>) -> Result<(), Invalid> 
 pub(super) fn exceeds_memory(settings: &Settings, values: &Values) -> Option<Fault> {
     let limit = settings.memory_limit.as_ref().filter(|_| settings.membership != Membership::Partial)?;
     let value = &values.iter().find(|(setting, _)| setting.name == "kv.max")?.1;
-    let (fits, needed) = (max_for_memory(limit.bytes) >> 20, memory_for_max(settings.get::<Config>().max));
+    let fits = max_for_memory(limit.bytes) >> 20;
+    let needed = memory_for_max(settings.get::<Config>().max);
     (needed > limit.bytes).then(|| Fault {
         message: format!(
             "kv.max is {}, but {limit} allows only {fits} MiB of data, and writes beyond that are refused",

@@ -27,7 +27,8 @@ pub(super) fn routes() -> Routes<Arc<Agent>> {
 }
 
 async fn info(State(agent): State<Arc<Agent>>) -> JsonResult<Info> {
-    let (node, settings) = (&agent.node, agent.settings());
+    let node = &agent.node;
+    let settings = agent.settings();
     let members = node.members().await?;
     let tags = node.tags().await?;
     Ok(Json(Info {

@@ -85,7 +85,9 @@ pub(super) async fn answer(State(agent): State<Arc<Agent>>, Path(id): Path<Strin
         agent.state::<PendingQueries>().refuse(&id)?;
     } else {
         let mut answer = Answer::ok(request.output().map_err(Problem::bad_request)?);
-        (answer.exit_code, answer.error, answer.truncated) = (request.exit_code, request.error, request.truncated);
+        answer.exit_code = request.exit_code;
+        answer.error = request.error;
+        answer.truncated = request.truncated;
         if answer.truncated {
             drop_split_character(&mut answer.output);
         }

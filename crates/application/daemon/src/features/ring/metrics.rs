@@ -21,7 +21,8 @@ pub(super) async fn write(page: &mut Exposition, agent: &Agent) -> Result<(), Pr
         (format!("standing=\"{standing}\""), members)
     });
     page.family("ring_members", "gauge", "Ring members, by ring status.", by_status);
-    let (held, health) = (snapshot.members().iter().filter(|member| member.held).count(), agent.node.ring().health()?);
+    let held = snapshot.members().iter().filter(|member| member.held).count();
+    let health = agent.node.ring().health()?;
     page.gauge("ring_held", "Ring members that are not serving and whose slots are held for them.", held);
     page.gauge(
         "ring_alone",

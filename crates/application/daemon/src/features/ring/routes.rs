@@ -45,7 +45,8 @@ async fn set_status(State(agent): State<Arc<Agent>>, body: Body) -> JsonResult<S
         .as_str()
         .parse()
         .map_err(|_| Problem::bad_request(format!("`{standing}` is not one of `joining`, `ready`, `leaving`, `left`")))?;
-    let (ring, name) = (agent.node.ring(), agent.node.name());
+    let ring = agent.node.ring();
+    let name = agent.node.name();
     ring.set_status(standing).await?;
     let status = ring.snapshot()?.get(PeerId::named(name)).map_or(standing, |me| me.standing);
     Ok(Json(StatusChanged { name: name.into(), standing: status.name().into() }))

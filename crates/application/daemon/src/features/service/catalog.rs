@@ -46,7 +46,8 @@ pub(super) async fn service(
     Path(name): Path<String>,
     Selection(query): Selection,
 ) -> JsonResult<Instances> {
-    let (name, catalog) = (service_name(&name)?, read(&agent)?);
+    let name = service_name(&name)?;
+    let catalog = read(&agent)?;
     let instances = select(&catalog, Some(&name), &query);
     Ok(Json(Instances { name: Some(name), stale: catalog.is_stale(), instances }))
 }

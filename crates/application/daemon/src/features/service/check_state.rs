@@ -78,7 +78,8 @@ impl CheckState {
         self.has_passed |= result.is_ok();
         self.streak += 1;
         if self.streak >= needed {
-            (self.verdict, self.streak) = (result, 0);
+            self.verdict = result;
+            self.streak = 0;
         }
     }
 
@@ -89,7 +90,8 @@ impl CheckState {
 
     /// Renews a TTL check.
     pub(super) fn pass(&mut self, ttl: Duration, now: Now) {
-        (self.verdict, self.deadline) = (Ok(()), Some(now.instant + ttl));
+        self.verdict = Ok(());
+        self.deadline = Some(now.instant + ttl);
         let ahead = |margin: Duration| now.unix_ms + (ttl + margin).as_millis() as u64;
         let sufficient = ahead(EXPIRY_MARGIN / 2)..=ahead(EXPIRY_MARGIN);
         self.expiry_ms = self.expiry_ms.filter(|ms| sufficient.contains(ms)).or(Some(*sufficient.end()));
@@ -97,7 +99,9 @@ impl CheckState {
 
     /// Fails a TTL check.
     pub(super) fn fail(&mut self, reason: &str) {
-        (self.verdict, self.deadline, self.expiry_ms) = (Err(reason.into()), None, None);
+        self.verdict = Err(reason.into());
+        self.deadline = None;
+        self.expiry_ms = None;
     }
 
     /// Fails a TTL check if its deadline has passed.

@@ -15,7 +15,8 @@ pub(super) async fn targets(
     Query(query): Query<TargetQuery>,
     Selection(selection): Selection,
 ) -> JsonResult<Vec<TargetGroup>> {
-    let (service, catalog) = (query.service.as_deref().map(service_name).transpose()?, read(&agent)?);
+    let service = query.service.as_deref().map(service_name).transpose()?;
+    let catalog = read(&agent)?;
     let instances = select(&catalog, service.as_deref(), &selection);
     Ok(Json(instances.into_iter().map(|instance| group(instance, catalog.is_stale())).collect()))
 }
@@ -43,7 +44,8 @@ fn label_names(tags: &BTreeMap<String, String>) -> BTreeMap<String, &str> {
     let mut labels = BTreeMap::new();
     for (tag, value) in tags {
         let base = tag.replace(|c: char| !c.is_ascii_alphanumeric(), "_");
-        let (mut name, mut suffix) = (base.clone(), 1);
+        let mut name = base.clone();
+        let mut suffix = 1;
         while name != *tag && (tags.contains_key(&name) || labels.contains_key(&name)) {
             suffix += 1;
             name = format!("{base}_{suffix}");

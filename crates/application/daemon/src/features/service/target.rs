@@ -44,7 +44,8 @@ type Resolution = Result<Vec<SocketAddr>, TargetError>;
 impl Reach {
     /// Returns those of the addresses that are permitted, of which there is at least one.
     fn filter(&self, resolved: impl IntoIterator<Item = SocketAddr>, interfaces: &[Interface]) -> Resolution {
-        let (mut permitted, mut error) = (Vec::new(), TargetError::Unresolved);
+        let mut permitted = Vec::new();
+        let mut error = TargetError::Unresolved;
         for address in resolved.into_iter().map(destination) {
             match self {
                 Reach::ThisNode { networks, .. } if !is_own(address, interfaces) => {
@@ -109,7 +110,8 @@ impl Target {
         {
             return self.reach.filter([SocketAddr::new(ip, self.port)], &[]);
         }
-        let (target, reach) = ((self.host.clone(), self.port), self.reach.clone());
+        let target = (self.host.clone(), self.port);
+        let reach = self.reach.clone();
         let look_up = move || {
             let resolved = target.to_socket_addrs().map_err(|_| TargetError::Unresolved)?;
             // Without the list of interfaces, only loopback addresses are permitted.

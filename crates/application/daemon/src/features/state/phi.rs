@@ -16,7 +16,8 @@ use std::time::SystemTime;
 
 /// Returns the phi of each remote node, sorted by name, and the recent disagreements between phi and SWIM.
 pub(super) async fn phi(State(agent): State<Arc<Agent>>, Query(query): Query<NodeQuery>) -> JsonResult<PhiReport> {
-    let (node, only) = (&agent.node, query.node);
+    let node = &agent.node;
+    let only = query.node;
     let settings = agent.loaded().settings.get::<StateConfig>();
     if settings.detector == Detector::Swim {
         let detail =

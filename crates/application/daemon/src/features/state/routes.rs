@@ -25,9 +25,11 @@ pub(super) fn routes() -> Routes<Arc<Agent>> {
 
 /// Lists the endpoint state of each node, sorted by name. A shared key is listed under the node that wrote its latest value.
 async fn all(State(agent): State<Arc<Agent>>, Query(query): Query<NodeQuery>) -> JsonResult<Vec<api::Endpoint>> {
-    let (node, only) = (&agent.node, query.node);
+    let node = &agent.node;
+    let only = query.node;
     let names = Names::with_history(node).await?;
-    let (nodes, shared) = (node.state().nodes().await?, node.state().shared().await?);
+    let nodes = node.state().nodes().await?;
+    let shared = node.state().shared().await?;
     let alive = node.state().alive().await?;
     let row = |(id, endpoint): (&PeerId, &Endpoint)| {
         let node = names.name(*id);

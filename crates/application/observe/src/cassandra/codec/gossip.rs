@@ -110,7 +110,8 @@ pub struct VersionedValue {
 
 impl VersionedValue {
     fn read(reader: &mut Reader) -> Result<VersionedValue, DecodeError> {
-        let (key, string) = (reader.i32()?, reader.java_string()?);
+        let key = reader.i32()?;
+        let string = reader.java_string()?;
         let value = if key == key::TOKENS { Value::Tokens(count_tokens(string)) } else { Value::Text(shorten(string)) };
         Ok(VersionedValue { key, value, version: reader.i32()? })
     }
@@ -181,7 +182,9 @@ impl EndpointState {
     }
 
     fn read(reader: &mut Reader) -> Result<EndpointState, DecodeError> {
-        let (endpoint, generation, heartbeat) = (reader.address()?, reader.i32()?, reader.i32()?);
+        let endpoint = reader.address()?;
+        let generation = reader.i32()?;
+        let heartbeat = reader.i32()?;
         let values = reader.list("application states", Self::MAX_VALUES, VersionedValue::read)?;
         Ok(EndpointState { endpoint, generation, heartbeat, values })
     }

@@ -32,7 +32,8 @@ impl Message {
         let mut out = Vec::new();
         put_vint(&mut out, id);
         out.extend(created.to_be_bytes());
-        let (flags, parameters) = (0, 0);
+        let flags = 0;
+        let parameters = 0;
         for field in [EXPIRY_MILLIS, self.verb, flags, parameters, self.payload.len() as u64] {
             put_vint(&mut out, field);
         }
@@ -51,11 +52,15 @@ impl Header {
     /// Reads the header of a message, which must not be longer than `limit`.
     fn read(bytes: &[u8], limit: usize) -> Result<Header, DecodeError> {
         let mut reader = Reader(bytes);
-        let (_id, _created, _expiry) = (reader.vint()?, reader.u32()?, reader.vint()?);
-        let (verb, _flags) = (reader.vint()?, reader.vint()?);
+        let _id = reader.vint()?;
+        let _created = reader.u32()?;
+        let _expiry = reader.vint()?;
+        let verb = reader.vint()?;
+        let _flags = reader.vint()?;
         // Reads a length, and returns it with the number of bytes before the field that it describes.
         let length = |reader: &mut Reader| {
-            let (len, offset) = (reader.vint()?, bytes.len() - reader.0.len());
+            let len = reader.vint()?;
+            let offset = bytes.len() - reader.0.len();
             within("bytes in a message", len.saturating_add(offset as u64), limit).map(|end| (end - offset, offset))
         };
         for _ in 0..within("header parameters", reader.vint()?, MAX_PARAMETERS)? {

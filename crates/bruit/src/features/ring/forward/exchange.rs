@@ -150,7 +150,8 @@ impl Forward {
         let uri = Uri::builder().scheme("http").authority(to.address).path_and_query(head.path.clone()).build();
         let mut outgoing = Request::new(upload.reader(message::expects_continue(&head.headers)));
         *outgoing.uri_mut() = uri.map_err(|error| Failure::Unsent(error.to_string()))?;
-        (*outgoing.method_mut(), *outgoing.headers_mut()) = (request.method.clone(), head.headers.clone());
+        *outgoing.method_mut() = request.method.clone();
+        *outgoing.headers_mut() = head.headers.clone();
         let withheld = upload.clone();
         hyper::ext::on_informational(&mut outgoing, move |response| {
             if response.status() == StatusCode::CONTINUE {
@@ -195,7 +196,8 @@ impl Forward {
     }
 
     fn death_of(&self, to: &Destination<'_>) -> Death {
-        let (mut failed, member) = (self.shared.ring.failed.clone(), to.member.map(|member| member.record.id()));
+        let mut failed = self.shared.ring.failed.clone();
+        let member = to.member.map(|member| member.record.id());
         Box::pin(async move {
             let Some(member) = member else { return std::future::pending().await };
             if failed.wait_for(|failed| failed.contains(&member)).await.is_err() {
@@ -214,7 +216,8 @@ impl Forward {
         upload: &Upload,
     ) -> Result<Attempt, &'static str> {
         upload.release();
-        let (is_upgrade, length) = (response.status() == StatusCode::SWITCHING_PROTOCOLS, response.body().size_hint().exact());
+        let is_upgrade = response.status() == StatusCode::SWITCHING_PROTOCOLS;
+        let length = response.body().size_hint().exact();
         message::rewrite_response(response.headers_mut(), is_upgrade, length)?;
         *response.version_mut() = Version::HTTP_11;
         if is_upgrade {

@@ -44,7 +44,8 @@ where
     }
 
     fn call(&mut self, request: Request<B>) -> Self::Future {
-        let (Forwarding { forward, inner }, request) = (self.clone(), request.map(Body::new));
+        let Forwarding { forward, inner } = self.clone();
+        let request = request.map(Body::new);
         let here = move |head, upload: Upload| {
             let request = Request::from_parts(head, upload.reader(false));
             let mut inner = inner.clone();

@@ -70,7 +70,8 @@ pub(super) struct Outgoing {
 
 /// Returns `None` if `Max-Forwards` makes this node the final recipient. `is_chunked` is whether the body's length is unknown.
 pub(super) fn outgoing(request: &Parts, key: &HeaderName, is_chunked: bool) -> Result<Option<Outgoing>, ForwardError> {
-    let (received, mut headers) = (&request.headers, request.headers.clone());
+    let received = &request.headers;
+    let mut headers = request.headers.clone();
     if request.method == Method::CONNECT {
         return Err(ForwardError::Unsupported(Method::CONNECT));
     }

@@ -65,7 +65,8 @@ pub(super) async fn tunnel(client: OnUpgrade, server: OnUpgrade, death: Death, i
     let is_active = AtomicBool::new(false);
     let relay = async {
         let (client, server) = tokio::try_join!(client, server).map_err(io::Error::other)?;
-        let ((from_client, to_client), (from_server, to_server)) = (split(TokioIo::new(client)), split(TokioIo::new(server)));
+        let (from_client, to_client) = split(TokioIo::new(client));
+        let (from_server, to_server) = split(TokioIo::new(server));
         tokio::try_join!(copy(from_client, to_server, &is_active), copy(from_server, to_client, &is_active))
     };
     let idle = async {

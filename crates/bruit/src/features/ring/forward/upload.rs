@@ -150,7 +150,8 @@ impl hyper::body::Body for Reader {
                 frame
             }
         };
-        (state.last_progress, state.is_waiting_for_client) = (Instant::now(), false);
+        state.last_progress = Instant::now();
+        state.is_waiting_for_client = false;
         if let Some(data) = frame.as_ref().and_then(|frame| frame.as_ref().ok()?.data_ref()) {
             this.next += 1;
             this.remaining = this.remaining.map(|remaining| remaining.saturating_sub(data.len() as u64));

@@ -55,7 +55,8 @@ async fn trial(system: System, options: &QueryBenchOptions, bar: &ProgressBar) -
         ensure!(started.elapsed() < TIMEOUT, "no query was answered by all agents within {TIMEOUT:?}");
         sleep(RETRY_INTERVAL).await;
     }
-    let (mut times, mut missing) = (Vec::new(), 0);
+    let mut times = Vec::new();
+    let mut missing = 0;
     for _ in 0..options.queries {
         // Gossip that is still being retransmitted would delay Serf's next query.
         let reading = cluster.meter.read()?;
@@ -106,10 +107,12 @@ async fn ask_serf(rpc: SocketAddr, members: usize) -> Result<Answers> {
     let start = Instant::now();
     let mut stream = TcpStream::connect(rpc).await?;
     stream.write_all(&[SERF_HANDSHAKE, QUERY].concat()).await?;
-    let (mut response, mut answers) = (Vec::new(), Answers { count: 0, last_ms: f64::INFINITY });
+    let mut response = Vec::new();
+    let mut answers = Answers { count: 0, last_ms: f64::INFINITY };
     while answers.count < members && occurrences(&response, DONE) == 0 {
         ensure!(stream.read_buf(&mut response).await? > 0, "the agent closed its RPC connection");
-        let (now, count) = (Instant::now(), occurrences(&response, ANSWER));
+        let now = Instant::now();
+        let count = occurrences(&response, ANSWER);
         if count > answers.count {
             answers = Answers { count, last_ms: milliseconds(start, now) };
         }

@@ -17,7 +17,8 @@ const CASES: [(usize, u32, Duration); 3] = [(100, 0, MAX_LATENCY), (MAX_PAYLOAD,
 
 /// Runs `bench query --virtual`. Exits 1 if a bound is exceeded or a node does not answer.
 pub(super) fn query(options: &QueryBenchOptions, format: Format) -> Result<ExitCode> {
-    let (nodes, bar) = (options.nodes, progress(CASES.len() as u64, "queries"));
+    let nodes = options.nodes;
+    let bar = progress(CASES.len() as u64, "queries");
     let mut cluster = Responders::new(nodes.into(), options.seed).context("the simulated cluster did not form")?;
     let milliseconds = |span: Duration| span.as_secs_f64() * 1_000.0;
     let measure = |(bytes, loss, bound): (usize, u32, Duration)| {

@@ -22,7 +22,8 @@ pub(super) async fn medians() -> Result<[f64; 2]> {
     let owner = Node::bind("127.0.0.1:0").ring(Config { serves: Some(upstream), ..Config::default() }).start().await?;
     owner.ring().set_status(RingStatus::Ready).await?;
     let node = Node::bind("127.0.0.1:0").seeds([owner.local_addr().to_string()]).ring(Config::default()).start().await?;
-    let (forward, target) = (Forward::new(&node)?, upstream.to_string());
+    let forward = Forward::new(&node)?;
+    let target = upstream.to_string();
     let by_ring = Router::new().layer(forward.clone());
     let fixed = move |request: Request| async move { forward.send(&target, request).await.map_err(|error| error.to_string()) };
     let mut routes = [(client_of(by_ring).await?, Vec::new()), (client_of(Router::new().fallback(fixed)).await?, Vec::new())];

@@ -94,8 +94,10 @@ fn parse(tables: &str) -> Result<Usage> {
             .and_then(|(_, value)| value.parse::<f64>().ok())
             .with_context(|| format!("the kernel has no counter {table} {name}"))
     };
-    let (datagrams, segments) = (counter("Udp:", "OutDatagrams")?, counter("Tcp:", "OutSegs")? + counter("Tcp:", "RetransSegs")?);
-    let (connections, accepted) = (counter("Tcp:", "ActiveOpens")?, counter("Tcp:", "PassiveOpens")?);
+    let datagrams = counter("Udp:", "OutDatagrams")?;
+    let segments = counter("Tcp:", "OutSegs")? + counter("Tcp:", "RetransSegs")?;
+    let connections = counter("Tcp:", "ActiveOpens")?;
+    let accepted = counter("Tcp:", "PassiveOpens")?;
     let headers = datagrams * UDP_HEADERS + segments * TCP_HEADERS + (connections + accepted) * SYN_OPTIONS;
     let bytes = counter("IpExt:", "OutOctets")? - headers;
     Ok(Usage { bytes, packets: datagrams + segments + counter("Icmp:", "OutMsgs")?, connections, datagrams, ..Usage::default() })

@@ -29,7 +29,8 @@ impl Resolver {
         let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))?;
         socket.connect(server)?;
         socket.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
-        let (mut message, mut edns) = (Message::query(), Edns::new());
+        let mut message = Message::query();
+        let mut edns = Edns::new();
         edns.set_max_payload(MAX_RESPONSE as u16);
         message.add_query(Query::query(Name::from_ascii(name)?, RecordType::A)).set_edns(edns);
         Ok(Resolver { socket, query: message.to_vec()? })
@@ -69,7 +70,10 @@ impl Resolver {
 
     /// Keeps `window` queries outstanding for `span`. Reports each correct response with the time since the last query.
     fn load(&self, window: usize, answers: usize, span: Duration, mut on_response: impl FnMut(Duration)) -> Result<Duration> {
-        let (start, mut buffer, mut outstanding, mut has_response) = (Instant::now(), [0; MAX_RESPONSE], 0, false);
+        let start = Instant::now();
+        let mut buffer = [0; MAX_RESPONSE];
+        let mut outstanding = 0;
+        let mut has_response = false;
         while start.elapsed() < span || !has_response {
             ensure!(start.elapsed().saturating_sub(span) < GRACE_PERIOD, "no DNS response had {answers} answers");
             let sent = Instant::now();

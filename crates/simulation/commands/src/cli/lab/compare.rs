@@ -94,7 +94,9 @@ impl CompareOptions {
         }
         let crash = self.crash.as_deref().unwrap_or("1").parse().ok().filter(|crash| *crash >= 1);
         let crash = crash.ok_or("for failure detectors, --crash must be a number of nodes, at least 1")?;
-        let (nodes, loss, seed) = (self.nodes(64, 3..=1000)?, self.loss, self.seed);
+        let nodes = self.nodes(64, 3..=1000)?;
+        let loss = self.loss;
+        let seed = self.seed;
         Ok(Compared::Detectors(DetectorOptions { detectors, crash, nodes, loss, seed }))
     }
 
@@ -103,7 +105,8 @@ impl CompareOptions {
         let CompareOptions { loss, cut, latency, horizon, seed, .. } = *self;
         let nodes = self.nodes.map(|nodes| self.nodes(nodes, Experiment::NODES)).transpose()?;
         let crash = self.crash.as_deref().map(str::parse::<Crash>).transpose()?;
-        let (topology, churn) = (self.topology.clone(), self.churn.unwrap_or(Churn(0)));
+        let topology = self.topology.clone();
+        let churn = self.churn.unwrap_or(Churn(0));
         let world = WorldOptions { nodes, topology, loss, crash, churn, cut, latency, horizon, seed };
         Ok(Compared::Setups(setups, world.environment()))
     }

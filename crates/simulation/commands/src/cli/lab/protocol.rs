@@ -36,7 +36,8 @@ impl FromArgMatches for Protocol {
                 setup.set(key, value).expect("keys are unique");
             }
         }
-        let (world, step) = (WorldOptions::from_arg_matches(args)?, args.get_flag("step"));
+        let world = WorldOptions::from_arg_matches(args)?;
+        let step = args.get_flag("step");
         Ok(Protocol(Box::new(RunOptions { setup: Some(setup), world, step, links: args.get_flag("links") })))
     }
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), Error> {

@@ -36,7 +36,8 @@ async fn play(stage: &mut Stage) -> Result<Outcome> {
                 let entry = views[i].as_ref().and_then(|view| view.get(&ids[j]));
                 entry.is_some_and(|entry| !entry.status.is_live())
             };
-            let (low, high) = (0..half, half..n);
+            let low = 0..half;
+            let high = half..n;
             let left = low.clone().flat_map(|i| high.clone().map(move |j| (i, j))).filter(|(i, j)| sees_dead(*i, *j)).count();
             let right = high.clone().flat_map(|i| low.clone().map(move |j| (i, j))).filter(|(i, j)| sees_dead(*i, *j)).count();
             let all = half * (n - half);

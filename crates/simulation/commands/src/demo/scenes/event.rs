@@ -18,7 +18,8 @@ async fn play(stage: &mut Stage) -> Result<Outcome> {
     let mut curve = Vec::new();
     let outcome = stage
         .until(|stage, _| {
-            let (spread, total) = (stage.cluster.observer.coverage(&id), stage.cluster.running().count());
+            let spread = stage.cluster.observer.coverage(&id);
+            let total = stage.cluster.running().count();
             let received = spread.infective + spread.removed;
             curve.push(received);
             let drawn: String = curve.iter().take(COLUMNS).map(|received| level(*received, total)).collect();

@@ -20,14 +20,16 @@ async fn play(stage: &mut Stage) -> Result<Outcome> {
     let names: BTreeMap<PeerId, String> =
         stage.cluster.slots.iter().map(|slot| (PeerId::named(&slot.name), slot.name.clone())).collect();
     let name = |id| names.get(&id).cloned().unwrap_or_else(|| format!("{id:?}"));
-    let (mut completed, mut lines) = (None, Vec::new());
+    let mut completed = None;
+    let mut lines = Vec::new();
     while completed.is_none() && stage.has_time_left() {
         tokio::time::sleep(super::super::stage::POLL_INTERVAL).await;
         let latest = node.state().trace().await?;
         completed = latest.filter(|seen| Some(seen) != earlier.as_ref() && !seen.ack.is_empty() && !seen.ack2.is_empty());
     }
     let Some(exchange) = completed else { return Ok(Outcome::new(false, "no exchange completed all three steps")) };
-    let (cards, sizes) = (exchange.items(&name), exchange.sizes());
+    let cards = exchange.items(&name);
+    let sizes = exchange.sizes();
     for ((step, card), bytes) in ["SYN ", "ACK ", "ACK2"].iter().zip(&cards).zip(sizes) {
         let rest = card.len().saturating_sub(MAX_ENTRIES);
         let more = if rest > 0 { format!("  and {rest} more") } else { String::new() };
@@ -36,7 +38,8 @@ async fn play(stage: &mut Stage) -> Result<Outcome> {
     }
     stage.show(lines);
     let [syn, ack, ack2] = sizes;
-    let (sent, requested) = (exchange.ack.len(), exchange.wants.len());
+    let sent = exchange.ack.len();
+    let requested = exchange.wants.len();
     let seen =
         format!("n1 with {}: SYN {syn} B, ACK {ack} B requests {requested}, sends {sent}, ACK2 {ack2} B", name(exchange.with));
     Ok(Outcome::new(true, seen))

@@ -17,7 +17,11 @@ const PHI_THRESHOLD: f64 = 8.0;
 async fn play(stage: &mut Stage) -> Result<Outcome> {
     let (victim, name) = (victim(stage), stage.name(victim(stage)).to_owned());
     stage.cluster.kill(victim).await;
-    let (mut phi, mut accusers, mut dead_after, mut phi_after, mut by) = (0.0f64, 0, None, None, None);
+    let mut phi = 0.0f64;
+    let mut accusers = 0;
+    let mut dead_after = None;
+    let mut phi_after = None;
+    let mut by = None;
     Ok(stage
         .until(move |stage, views| {
             let seen = stage.seen(victim, views);

@@ -23,7 +23,8 @@ async fn play(stage: &mut Stage) -> Result<Outcome> {
         for node in &nodes {
             generations.push(node.handle().inspect(move |full| Some(full.state()?.endpoint(id)?.heart_beat.generation)).await?);
         }
-        let (min, max) = (generations.iter().flatten().min(), generations.iter().flatten().max());
+        let min = generations.iter().flatten().min();
+        let max = generations.iter().flatten().max();
         let known = generations.iter().filter(|g| g.is_some_and(|g| g > before)).count();
         stage.show(vec![format!("generation {before} before, now {} on {known} of {} nodes", max.unwrap_or(&0), nodes.len())]);
         if known == nodes.len() {

@@ -51,7 +51,8 @@ async fn play(stage: &mut Stage) -> Result<Outcome> {
 /// Waits until every running node reads this version of the value, or time is up. Returns how many do, and how many are running.
 async fn wait_for_readers(stage: &Stage, version: Version, status: &str) -> (usize, usize) {
     loop {
-        let (mut readers, mut running) = (0, 0);
+        let mut readers = 0;
+        let mut running = 0;
         for node in stage.cluster.running().filter_map(|i| stage.cluster.node(i).ok()) {
             // A replica refuses reads while it is bootstrapping.
             let entry = node.kv().get(KEY).await.ok().flatten();

@@ -68,7 +68,8 @@ impl SweepFile {
 
     /// Takes over the records that are runs of `sweep`. Returns the first row that is not.
     fn adopt(&mut self, sweep: &Sweep, records: Vec<Record>) -> Result<Option<Row>> {
-        let (mut foreign, mut results) = (None, BTreeMap::new());
+        let mut foreign = None;
+        let mut results = BTreeMap::new();
         for Record { row, extra } in records {
             match sweep.find(&row).map_err(|why| anyhow!("run {}: {why}", row.run))? {
                 Match::Foreign => foreign = foreign.or(Some(row)),

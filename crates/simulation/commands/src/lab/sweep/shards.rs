@@ -39,7 +39,8 @@ pub(super) fn runs_in_other_files(path: &Path, sweep: &Sweep, shard: Shard) -> B
 /// Returns the possible paths of shard `other`: `path` with an occurrence of the number `own` replaced, with or without padding.
 fn paths_of(other: u64, path: &Path, own: u64) -> impl Iterator<Item = PathBuf> {
     let text = path.to_str().unwrap_or_default();
-    let (mut paths, mut start) = (BTreeSet::new(), 0);
+    let mut paths = BTreeSet::new();
+    let mut start = 0;
     for part in text.as_bytes().chunk_by(|one, next| one.is_ascii_digit() == next.is_ascii_digit()) {
         let end = start + part.len();
         if part[0].is_ascii_digit() && text[start..end].parse() == Ok(own) {

@@ -60,7 +60,9 @@ struct NamedLink {
 impl TopologyReport {
     /// Describes a run that started at node `origin`. `every_link` selects whether the traffic of each link is included.
     pub(crate) fn new(topology: &Topology, traffic: &LinkTraffic, origin: u32, every_link: bool) -> TopologyReport {
-        let (graph, list, summary) = (traffic.graph(), topology.edge_list(), traffic.summary());
+        let graph = traffic.graph();
+        let list = topology.edge_list();
+        let summary = traffic.summary();
         let name = |node: u32| topology.node_name(node);
         let Components { of_node, sizes } = graph.components();
         let reachable = of_node[origin as usize];

@@ -50,7 +50,8 @@ pub struct Baseline {
 impl Baseline {
     /// Creates `nodes` nodes and starts a rumor at the first.
     pub fn new(nodes: u32, seed: u64) -> Baseline {
-        let (medium, nodes) = (LinkModel::new(links()), vec![Node::default(); nodes as usize]);
+        let medium = LinkModel::new(links());
+        let nodes = vec![Node::default(); nodes as usize];
         let mut run =
             Baseline { seed: mix(seed), nodes, buckets: vec![Vec::new(); BUCKETS], spare: Vec::new(), medium, now: 0, events: 0 };
         run.infect(0, 0);

@@ -39,7 +39,9 @@ impl KvClients {
     pub(super) fn new(hosts: u32) -> KvClients {
         let (sender, receiver) = channel();
         let watchers = (0..hosts).map(|_| Watcher::default()).collect();
-        let (model, clock_changed, damaged) = (KvModel::default(), BTreeSet::new(), BTreeSet::new());
+        let model = KvModel::default();
+        let clock_changed = BTreeSet::new();
+        let damaged = BTreeSet::new();
         KvClients {
             sender,
             receiver,
@@ -123,7 +125,9 @@ impl Run<'_> {
             self.log_line(Some((self.world.now(), node)), || format!("{event:?}"));
             match event {
                 Event::Written { id: write, safe, .. } => {
-                    let (process, hosts, world) = (self.process(node), self.case.nodes, &mut self.world);
+                    let process = self.process(node);
+                    let hosts = self.case.nodes;
+                    let world = &mut self.world;
                     let hosts = (hosts, self.clients.damaged.len());
                     let result = self
                         .clients
@@ -212,9 +216,12 @@ impl Run<'_> {
         let Some(kv) = self.kv(node) else { return Ok(()) };
         let result = self.clients.watchers[node as usize].check_matches(kv.table());
         result.map_err(|(invariant, message)| self.violation(invariant, Some(node), message))?;
-        let (base, keys, waiting) = (kv.table(), self.clients.model.keys(), self.clients.model.waiting());
-        let (stored, tracked, limit) =
-            (base.len() + base.tombstones(), kv.tracked_entries(), 2 * self.case.nodes as usize + waiting);
+        let base = kv.table();
+        let keys = self.clients.model.keys();
+        let waiting = self.clients.model.waiting();
+        let stored = base.len() + base.tombstones();
+        let tracked = kv.tracked_entries();
+        let limit = 2 * self.case.nodes as usize + waiting;
         if stored <= keys && tracked <= limit {
             return Ok(());
         }
@@ -249,7 +256,8 @@ impl Run<'_> {
             let rows = kv.table().scan("", None).filter(|row| !self.clients.model.has_ttl(row.key()));
             rows.cloned().collect()
         };
-        let (rows, ttl_keys) = (permanent_rows(reference), self.clients.model.ttl_keys());
+        let rows = permanent_rows(reference);
+        let ttl_keys = self.clients.model.ttl_keys();
         for (node, kv) in &replicas {
             let message = if kv.stage() != Stage::Whole || !kv.is_ready() {
                 format!("is {} and not ready", kv.state())
@@ -271,7 +279,8 @@ impl Run<'_> {
 /// Returns the keys that have different versions in the two replicas, or that only one of them has.
 fn differing_keys(reference: &Kv, other: &Kv) -> impl Iterator<Item = KeyHash> {
     let versions = |kv: &Kv| -> BTreeSet<Version<KeyHash>> { kv.table().versions(Place, Span::ALL).collect() };
-    let (reference, other) = (versions(reference), versions(other));
+    let reference = versions(reference);
+    let other = versions(other);
     let keys: Vec<KeyHash> = reference.symmetric_difference(&other).map(|version| version.key).collect();
     keys.into_iter()
 }

@@ -177,7 +177,8 @@ impl Run<'_> {
         {
             process.member_since = Some(self.world.now());
         }
-        let (reported, listed) = (self.reported_up[i as usize].len(), swim.len() as usize);
+        let reported = self.reported_up[i as usize].len();
+        let listed = swim.len() as usize;
         if reported != listed {
             let message = format!("reported {reported} members as up, but has {listed} in its table");
             return Err(self.violation(Invariant::M10, Some(i), message));
@@ -185,7 +186,8 @@ impl Run<'_> {
         if self.case.partial {
             return Ok(());
         }
-        let (now, generation) = (self.world.now(), self.world.start_count(i));
+        let now = self.world.now();
+        let generation = self.world.start_count(i);
         let result = self.views[i as usize].check(now, generation, swim, &self.self_reports, self.tombstone);
         result.map_err(|(invariant, message)| self.violation(invariant, Some(i), message))?;
         self.poll_watcher(i)
@@ -253,7 +255,8 @@ impl Run<'_> {
             self.check_replica_size(i)?;
             let total = self.world.traffic(i);
             let spent = total - std::mem::replace(&mut self.last_traffic[i as usize], total);
-            let (packets, bytes) = (spent.packets * 1_000 / TRAFFIC_WINDOW_MS, spent.bytes() * 1_000 / TRAFFIC_WINDOW_MS);
+            let packets = spent.packets * 1_000 / TRAFFIC_WINDOW_MS;
+            let bytes = spent.bytes() * 1_000 / TRAFFIC_WINDOW_MS;
             self.peak_packet_rate = self.peak_packet_rate.max(packets);
             let message = if total.largest > MAX_PACKET_BYTES {
                 format!("sent a packet of {} bytes", total.largest)
@@ -331,7 +334,8 @@ impl Run<'_> {
             let aggregate = self.world.protocol(i).aggregate();
             let result = aggregate.and_then(|aggregate| aggregate.standing_results().next().map(|result| result.1.clone()));
             if !result.as_ref().is_some_and(|totals| sums::covers_all(totals, all())) {
-                let (sum, count) = (all().map(sums::gauge_value).sum::<f64>(), all().count());
+                let sum = all().map(sums::gauge_value).sum::<f64>();
+                let count = all().count();
                 let message = format!(
                     "has the result {:?}, but {count} members sum to {sum}",
                     result.map(|f| (f.count, f.sum, f.missing.len()))

@@ -19,7 +19,8 @@ impl Run<'_> {
             }
         }
         let Some(first) = all.keys().next() else { return Ok(()) };
-        let (mut visited, mut next) = (vec![*first], 0);
+        let mut visited = vec![*first];
+        let mut next = 0;
         while let Some(id) = visited.get(next).copied() {
             next += 1;
             let new: Vec<PeerId> = all[&id].1.iter().copied().filter(|peer| !visited.contains(peer)).collect();

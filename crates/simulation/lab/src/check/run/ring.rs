@@ -68,7 +68,8 @@ impl Run<'_> {
     }
 
     pub(super) fn advance_ring_status(&mut self, node: u32) {
-        let (can_act, status) = (self.can_act(node), self.commanded_status(node));
+        let can_act = self.can_act(node);
+        let status = self.commanded_status(node);
         let Some(rings) = self.rings.as_mut().filter(|_| can_act) else { return };
         let next = match status {
             None | Some(RingStatus::Left) => RingStatus::Joining,
@@ -119,7 +120,8 @@ impl Run<'_> {
                 Some(Hop { route: Route::Here, .. }) if servers.contains(&at) => return Ok(()),
                 Some(Hop { route: Route::To(owner), forwards }) => {
                     let Some(next) = servers.iter().find(|node| id(**node) == owner.record.id()) else { break };
-                    (at, forwarded) = (*next, *forwards);
+                    at = *next;
+                    forwarded = *forwards;
                 }
                 _ => break,
             }
@@ -136,7 +138,8 @@ impl Run<'_> {
             .map(|node| id(*node))
             .collect();
         serving.sort_unstable();
-        let (mut server_counts, mut version) = (vec![0; SLOTS.into()], None);
+        let mut server_counts = vec![0; SLOTS.into()];
+        let mut version = None;
         for node in members {
             let snapshot = self.snapshot(node)?;
             let active_owners =

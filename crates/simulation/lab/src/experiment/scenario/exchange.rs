@@ -30,7 +30,8 @@ pub(super) struct SynAck {
 pub(super) fn prepare(experiment: &Experiment) -> Run<SynAck> {
     // One exchange per node and round, and no eager push, so that the value travels only in the recorded messages.
     let config = Arc::new(Config { round: state::Round::DYNAMO, spread: false, trace: false, ..Config::phi() });
-    let (links, overlay) = (lossless_links(experiment), Isolated(experiment.nodes));
+    let links = lossless_links(experiment);
+    let overlay = Isolated(experiment.nodes);
     let mut solo = Solo::with_overlay(experiment.seed, links, overlay, 1, |i| node(id(i), &config, BASE_GENERATION));
     solo.run(CYCLE * WARM_UP_CYCLES);
     Run::new(SynAck { delivered: None }, solo, experiment)

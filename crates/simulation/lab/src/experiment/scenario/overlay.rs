@@ -34,7 +34,8 @@ pub(super) struct Healing {
 }
 
 pub(super) fn prepare(Share(fail_ppm): Share, experiment: &Experiment) -> Run<Healing> {
-    let (n, config) = (experiment.nodes, Arc::new(Config::default()));
+    let n = experiment.nodes;
+    let config = Arc::new(Config::default());
     let records = records(n);
     let roster = Arc::new(Roster::new(records.iter().map(|record| record.id())));
     let nodes = records.into_iter().map(|record| HyParView::new(config.clone(), record).expect("the defaults are valid"));
@@ -68,7 +69,8 @@ impl Script for Healing {
         let edges = &run.watcher.log.edges;
         let live_neighbours = |node: u32| edges[node as usize].iter().copied().filter(|peer| run.solo.is_up(*peer)).collect();
         let largest = largest_component(&run.live(), live_neighbours);
-        (run.watcher.script.largest, run.watcher.log.detail.largest_component) = (largest, Some(largest));
+        run.watcher.script.largest = largest;
+        run.watcher.log.detail.largest_component = Some(largest);
     }
 
     fn inspect(&mut self, log: &mut Log, node: u32, _: Option<u32>, view: &HyParView) -> State {

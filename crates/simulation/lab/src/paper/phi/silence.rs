@@ -110,6 +110,7 @@ fn observe(net: &mut Harness<State>, observers: &mut [Observer], span: Duration,
 
 /// Returns node `i`'s version of the victim's state, and whether it considers the victim alive.
 fn victim_state(net: &Harness<State>, i: u32) -> (u64, bool) {
-    let (state, victim) = (net.site(i), PeerId(VICTIM.into()));
+    let state = net.site(i);
+    let victim = PeerId(VICTIM.into());
     (state.endpoint(victim).map_or(0, |endpoint| endpoint.max_version()), state.is_alive(victim))
 }

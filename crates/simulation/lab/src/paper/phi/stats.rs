@@ -27,7 +27,9 @@ impl Stats {
     /// Runs the detector over `trace`. Every interval enters the window, including outages. Counting starts
     /// when the window is full.
     pub fn of(trace: &Trace, window: usize, thresholds: &[f64]) -> Stats {
-        let (mut mistakes, mut silences, mut samples) = (vec![0u32; thresholds.len()], vec![0u64; thresholds.len()], 0u64);
+        let mut mistakes = vec![0u32; thresholds.len()];
+        let mut silences = vec![0u64; thresholds.len()];
+        let mut samples = 0u64;
         let mut arrivals = ArrivalWindow::new(window);
         let mut began = Time::ZERO;
         for (i, at) in trace.arrivals.iter().enumerate() {
@@ -76,7 +78,8 @@ impl Stats {
 
 /// Returns the time after `last` at which phi exceeds `threshold`, in microseconds.
 fn silence_to_convict(arrivals: &ArrivalWindow, last: Time, threshold: f64) -> u64 {
-    let (mut low, mut high) = (0, MAX_SILENCE_US);
+    let mut low = 0;
+    let mut high = MAX_SILENCE_US;
     while high - low > 1 {
         let middle = low + (high - low) / 2;
         if arrivals.phi_normal(Time(last.0 + middle)) > threshold { high = middle } else { low = middle }

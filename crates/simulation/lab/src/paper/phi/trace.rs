@@ -67,8 +67,11 @@ impl Trace {
         let mut rng = Rng::seeded(seed);
         let lost = losses(&mut rng);
         let mut link = Link::default();
-        let (mut arrivals, mut at, mut latest) = (Vec::new(), 0.0, 0.0f64);
-        let (mut sum, mut squares) = (0.0, 0.0);
+        let mut arrivals = Vec::new();
+        let mut at = 0.0;
+        let mut latest = 0.0f64;
+        let mut sum = 0.0;
+        let mut squares = 0.0;
         for (i, lost) in (0..).zip(lost) {
             let high = i / HEARTBEATS_PER_HOUR % HIGH_DELAY_EVERY == HIGH_DELAY_EVERY - 1;
             at += INTERVAL.0 + INTERVAL.1 * normal(&mut rng);
@@ -141,7 +144,8 @@ impl LogNormal {
 
 /// Returns a standard normal sample, using the Box-Muller transform.
 fn normal(rng: &mut Rng) -> f64 {
-    let (a, b) = (unit(rng), unit(rng));
+    let a = unit(rng);
+    let b = unit(rng);
     (-2.0 * libm::log(a)).sqrt() * libm::cos(std::f64::consts::TAU * b)
 }
 

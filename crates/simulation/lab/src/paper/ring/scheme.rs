@@ -123,7 +123,8 @@ impl Scheme for Bounded {
 
     /// The total capacity is 5 % above the number of keys, as in bruit's ring. The first nodes get the remainder (section 1.2).
     fn of(nodes: &[PeerId], keys: u32) -> Bounded {
-        let (all, n) = ((u64::from(keys) * 21).div_ceil(20) as usize, nodes.len());
+        let all = (u64::from(keys) * 21).div_ceil(20) as usize;
+        let n = nodes.len();
         let mut ids: Vec<usize> = nodes.iter().map(|node| node.0 as usize).collect();
         ids.sort_unstable();
         let mut capacity = vec![0; ids[n - 1] + 1];
@@ -155,7 +156,9 @@ impl Scheme for Jump {
     }
 
     fn owner(&mut self, key: u64) -> PeerId {
-        let (mut state, mut number, mut next) = (mix(key), 0, 0);
+        let mut state = mix(key);
+        let mut number = 0;
+        let mut next = 0;
         while next < self.0.len() {
             number = next;
             state = state.wrapping_mul(2_862_933_555_777_941_757).wrapping_add(1);

@@ -51,7 +51,9 @@ impl Listing {
     fn read(&self, full: &Full) -> Result<Found, CallError> {
         let kv = full.kv().ok_or(CallError::NoKv)?;
         kv.check_readable()?;
-        let (table, mut found, mut bytes) = (kv.table(), Found::default(), 0);
+        let table = kv.table();
+        let mut found = Found::default();
+        let mut bytes = 0;
         while found.entries.len() + found.prefixes.len() < self.limit && bytes < PAGE_BYTES {
             let after = found.last.as_deref().or(self.after.as_deref()).map(|last| self.end_of(last));
             let Some(row) = table.scan(&self.prefix, after.as_deref()).next() else { break };
@@ -64,7 +66,8 @@ impl Listing {
             // The extra byte tells the encoder that a character at the end was split by the truncation.
             let value = row.value()[..row.value().len().min(self.cut.saturating_add(1))].to_vec();
             bytes += value.len();
-            let (left, via) = (table.remaining_ttl(row).map(Duration::from_millis), table.received_from(row));
+            let left = table.remaining_ttl(row).map(Duration::from_millis);
+            let via = table.received_from(row);
             found.entries.push((Entry { key: row.key().into(), value, version: row.version(), left, via }, row.value().len()));
         }
         Ok(found)

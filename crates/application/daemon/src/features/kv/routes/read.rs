@@ -34,7 +34,8 @@ pub(super) fn describe(entry: &Entry, cut: usize, names: &Names) -> api::Entry {
 /// Returns one page of keys in byte order, and the key after which the next page begins.
 pub(super) async fn list(State(agent): State<Arc<Agent>>, Query(query): Query<ListQuery>) -> JsonResult<Page> {
     let ListQuery { prefix, after, limit, cut, delimiter } = query;
-    let (limit, cut) = (page_size(limit.unwrap_or(PAGE))?, cut.unwrap_or(MAX_VALUE));
+    let limit = page_size(limit.unwrap_or(PAGE))?;
+    let cut = cut.unwrap_or(MAX_VALUE);
     if let Some(delimiter) = delimiter {
         return Listing { prefix, delimiter, after, limit, cut }.page(&agent.node).await.map(Json);
     }

@@ -117,7 +117,8 @@ pub(super) async fn write(
     changes.iter().try_for_each(|change| caller.require_key(&change.key))?;
     let wait = either("wait", duration("wait", query.wait)?, duration("wait", wait)?)?;
     let ack = ack_of(either("ack", query.ack, ack)?, wait)?;
-    let (write, count) = (change::write(&changes).map_err(Problem::bad_request)?, changes.len());
+    let write = change::write(&changes).map_err(Problem::bad_request)?;
+    let count = changes.len();
     // Free the batch before the potentially long wait for other nodes.
     drop(changes);
     Ok(respond(submit(&agent, write, ack).await?, None, Some(count)))
@@ -145,9 +146,11 @@ pub(super) async fn remove_prefix(
     batch = batch.limit(limit.map_or(Ok(MAX_CHANGES), page_size)?);
     let mut batch_time = DEFAULT_WAIT;
     if let Some(Ack { nodes, within }) = ack_of(ack, duration("wait", wait)?)? {
-        (batch, batch_time) = (batch.wait_for_acks(nodes, within), within.max(batch_time));
+        batch = batch.wait_for_acks(nodes, within);
+        batch_time = within.max(batch_time);
     }
-    let (start, mut deleted) = (Instant::now(), 0);
+    let start = Instant::now();
+    let mut deleted = 0;
     let problem = loop {
         let next = after.map_or_else(|| batch.clone(), |after| batch.clone().after(after));
         match agent.node.kv().delete_prefix(next).await {

@@ -44,7 +44,8 @@ pub(super) fn parse(text: &str) -> Result<Table> {
     lines.next_if(|line| line.as_ref().is_ok_and(|line| line[0].starts_with("sep=")));
     let header = lines.next().transpose()?.unwrap_or_default();
     let mut columns = Columns::new(&header, &known)?;
-    let (mut records, mut last_is_uncertain) = (Vec::new(), false);
+    let mut records = Vec::new();
+    let mut last_is_uncertain = false;
     while let Some(line) = lines.next().transpose()? {
         // Concatenated files repeat the header.
         if let Some(repeated) = line.iter().any(|field| field == "replay").then(|| Columns::new(&line, &known).ok()).flatten() {
@@ -100,9 +101,11 @@ impl Columns {
     }
 
     fn record(&self, line: &StringRecord) -> Result<Record> {
-        let (mut fields, mut extra) = (StringRecord::new(), BTreeMap::new());
+        let mut fields = StringRecord::new();
+        let mut extra = BTreeMap::new();
         for at in 0..line.len().max(self.names.len()) {
-            let (name, field) = (self.names.get(at).unwrap_or_default(), line.get(at).unwrap_or_default());
+            let name = self.names.get(at).unwrap_or_default();
+            let field = line.get(at).unwrap_or_default();
             match self.types.get(name) {
                 Some(_) if at >= line.len() => bail!("it ends before the column {name}"),
                 Some(_) if name == "seed" => fields.push_field(&self.seed(line, field)),
