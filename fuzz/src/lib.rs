@@ -47,10 +47,22 @@ impl<'a> Choices<'a> {
         let at = self.index(data.len());
         let rest = &mut data[at..];
         match kind % 6 {
-            0 => rest.iter_mut().take(1).for_each(|byte| *byte ^= self.byte()),
-            1 => rest.iter_mut().zip(self.bytes()).for_each(|(byte, new)| *byte = *new),
+            0 => {
+                for byte in rest.iter_mut().take(1) {
+                    *byte ^= self.byte();
+                }
+            }
+            1 => {
+                for (byte, new) in rest.iter_mut().zip(self.bytes()) {
+                    *byte = *new;
+                }
+            }
             // Extreme numbers, both fixed-width and as varints.
-            2 => rest.iter_mut().take(usize::from(kind / 6 % 10)).for_each(|byte| *byte = if kind < 192 { 0xFF } else { 0 }),
+            2 => {
+                for byte in rest.iter_mut().take(usize::from(kind / 6 % 10)) {
+                    *byte = if kind < 192 { 0xFF } else { 0 };
+                }
+            }
             3 => drop(data.splice(at..at, self.bytes().iter().copied())),
             4 => drop(data.drain(at..data.len().min(at + usize::from(self.byte())))),
             _ => data.truncate(at),

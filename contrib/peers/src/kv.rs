@@ -140,8 +140,12 @@ fn print_table(stores: &[(Store, Vec<Figures>)]) {
     for (i, name) in FIGURES.iter().enumerate() {
         let medians: Vec<f64> = stores.iter().map(|(_, trials)| spread(trials, i)[1]).collect();
         eprint!("{name:<20}");
-        medians.iter().for_each(|median| eprint!("{:>12}", rounded(*median)));
-        medians[1..].iter().for_each(|median| eprint!("{:>18}", rounded(spread(ours, i)[1] / median)));
+        for median in medians.iter() {
+            eprint!("{:>12}", rounded(*median));
+        }
+        for median in medians[1..].iter() {
+            eprint!("{:>18}", rounded(spread(ours, i)[1] / median));
+        }
         eprintln!();
     }
     for (store, _) in stores {

@@ -72,9 +72,13 @@ fn theirs(options: &Options, seed: u64, one_sender: bool) -> Figures {
         simulator.gossip_round(vec![(from, item.to_string().into_bytes().into())]);
     };
     let half = options.items / 2;
-    (0..half).for_each(|item| gossip(&mut simulator, item));
+    for item in 0..half {
+        gossip(&mut simulator, item);
+    }
     let before = sums(&simulator.round_stats_average());
-    (half..options.items).for_each(|item| gossip(&mut simulator, item));
+    for item in half..options.items {
+        gossip(&mut simulator, item);
+    }
     let after = sums(&simulator.round_stats_average());
     let counted = f64::from(options.items - half);
     let [last, redundant, hops, missed] = std::array::from_fn(|i| (after[i] - before[i]) / counted);

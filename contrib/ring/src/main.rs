@@ -84,7 +84,9 @@ fn in_child(program: &Path, nodes: usize, trial: u8, keys: u32) -> Result<[f64; 
 fn compare(nodes: usize, rings: &[(&str, PathBuf)], trials: &[Vec<[f64; FIGURES.len()]>]) -> Value {
     let mut report = json!({});
     eprint!("\n{:<20}", format!("{nodes} nodes, median"));
-    rings.iter().for_each(|(name, _)| eprint!("{name:>12}"));
+    for (name, _) in rings.iter() {
+        eprint!("{name:>12}");
+    }
     eprintln!("{}", if rings.len() > 1 { "   bruit/ringpop" } else { "" });
     for (i, figure) in FIGURES.iter().enumerate() {
         let spreads: Vec<[f64; 3]> = trials.iter().map(|trials| spread(trials.iter().map(|trial| trial[i]))).collect();
@@ -94,7 +96,9 @@ fn compare(nodes: usize, rings: &[(&str, PathBuf)], trials: &[Vec<[f64; FIGURES.
             report[name][figure] = json!({ "min": min, "median": mid, "max": max, "bruit_to_this": ratio });
             eprint!("{mid:>12}");
         }
-        spreads[1..].iter().for_each(|theirs| eprint!("{:>16}", rounded(spreads[0][1] / theirs[1])));
+        for theirs in spreads[1..].iter() {
+            eprint!("{:>16}", rounded(spreads[0][1] / theirs[1]));
+        }
         eprintln!();
     }
     eprintln!();

@@ -22,14 +22,18 @@ pub(crate) fn trial(nodes: usize, options: &Options) -> Result<[f64; FIGURES.len
     let ((), lookup) = timed(|| owners.iter_mut().zip(&keys).for_each(|(owner, key)| *owner = ring.owner(slot(key))));
     let ((), three) = timed(|| {
         for key in &keys {
-            ring.owners(slot(key)).take(3).for_each(|owner| _ = black_box(owner));
+            for owner in ring.owners(slot(key)).take(3) {
+                _ = black_box(owner);
+            }
         }
     });
     let (next, added) = timed(|| ring.next(members.iter().copied()));
     let next = next?;
 
     let mut load = BTreeMap::new();
-    owners.iter().for_each(|owner| *load.entry(owner).or_insert(0.0) += 1.0);
+    for owner in owners.iter() {
+        *load.entry(owner).or_insert(0.0) += 1.0;
+    }
     let fullest = load.into_values().fold(0.0, f64::max);
     let moved = owners.iter().zip(&keys).filter(|(owner, key)| **owner != next.owner(slot(key))).count() as f64;
     Ok([lookup / count, three / count, fullest / count * nodes as f64, moved / count * 100.0, added / 1e6, built / 1e6])

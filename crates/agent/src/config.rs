@@ -27,7 +27,9 @@ pub(crate) fn validate(options: &AgentOptions, agent: Option<&str>, format: Form
 
 /// Prints warnings about settings that are valid but probably unintended.
 fn print_warnings(loaded: &Loaded) {
-    loaded.warnings().for_each(|warning| eprintln!("warning: {warning}"));
+    for warning in loaded.warnings() {
+        eprintln!("warning: {warning}");
+    }
 }
 
 fn report_errors(faults: &Faults, format: Format) -> ExitCode {

@@ -85,7 +85,9 @@ pub(crate) fn run(options: &DecodeOptions, format: Format) -> Result<ExitCode> {
     errors.sort_by_key(|(at, _)| match at {
         Position::Line(n) | Position::Packet(n) => *n,
     });
-    errors.iter().for_each(|(at, error)| eprintln!("bruit: {name}, {at}: {error}"));
+    for (at, error) in errors.iter() {
+        eprintln!("bruit: {name}, {at}: {error}");
+    }
     Ok(if errors.is_empty() && !is_unreadable { ExitCode::SUCCESS } else { ExitCode::from(BAD_CONFIG) })
 }
 

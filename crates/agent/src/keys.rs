@@ -44,5 +44,7 @@ fn show(keys: &KeyRing, format: Format) {
 
 /// Prints one id per line, and marks the first key as the one that encrypts.
 pub(crate) fn print<'a>(ids: impl Iterator<Item = &'a str>) {
-    ids.enumerate().for_each(|(i, id)| println!("{id}{}", if i == 0 { "  encrypts" } else { "" }));
+    for (i, id) in ids.enumerate() {
+        println!("{id}{}", if i == 0 { "  encrypts" } else { "" });
+    }
 }

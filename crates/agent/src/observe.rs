@@ -172,7 +172,11 @@ impl Presenter {
 fn print_exchange(exchange: &Exchange, format: Format) {
     match format {
         Format::Json => output::json(&serde_json::json!({ "exchange": exchange })),
-        Format::Text => exchange.to_string().lines().for_each(|line| println!("{}", sanitize(line))),
+        Format::Text => {
+            for line in exchange.to_string().lines() {
+                println!("{}", sanitize(line));
+            }
+        }
     }
 }
 
@@ -180,12 +184,18 @@ fn print_exchange(exchange: &Exchange, format: Format) {
 fn finish(report: &Report, format: Format) -> ExitCode {
     match format {
         Format::Json => output::json(report),
-        Format::Text if report.age_seconds.is_some() => render::all(report).iter().for_each(|line| println!("{line}")),
+        Format::Text if report.age_seconds.is_some() => {
+            for line in render::all(report).iter() {
+                println!("{line}");
+            }
+        }
         Format::Text => {}
     }
     if !report.is_current() {
         let errors = report.nodes.iter().filter_map(|node| Some((node.address, node.error.as_ref()?)));
-        errors.for_each(|(node, error)| eprintln!("bruit: {node}: {}", sanitize(error)));
+        for (node, error) in errors {
+            eprintln!("bruit: {node}: {}", sanitize(error));
+        }
         return exit::UNREACHABLE.into();
     }
     if report.disagreements.is_empty() { ExitCode::SUCCESS } else { exit::PARTIAL.into() }

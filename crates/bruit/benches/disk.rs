@@ -160,7 +160,9 @@ fn main() {
         }
         // Only Linux reports the peak resident set size here.
         let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-        status.lines().filter(|line| line.starts_with("VmHWM")).for_each(|line| println!("{line}"));
+        for line in status.lines().filter(|line| line.starts_with("VmHWM")) {
+            println!("{line}");
+        }
         return;
     }
     for phase in ["live", "open"] {

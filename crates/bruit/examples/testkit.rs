@@ -34,7 +34,9 @@ impl Follower {
 /// Passes the new events to each follower, and returns the leader that each has chosen.
 fn leaders(cluster: &mut Cluster, program: &mut [Follower]) -> Vec<String> {
     for (i, follower) in program.iter_mut().enumerate() {
-        cluster.events(i as u32).iter().for_each(|event| follower.apply(event));
+        for event in cluster.events(i as u32).iter() {
+            follower.apply(event);
+        }
     }
     program.iter().map(|follower| follower.leader().to_owned()).collect()
 }

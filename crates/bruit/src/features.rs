@@ -78,7 +78,9 @@ impl Features {
     }
 
     pub(crate) fn restore(&mut self, me: PeerId, restored: &mut Restored) {
-        self.0.iter_mut().for_each(|feature| feature.restore(me, restored));
+        for feature in self.0.iter_mut() {
+            feature.restore(me, restored);
+        }
     }
 
     pub(crate) fn install(&mut self, full: Full, local: &Local, extensions: &mut Extensions) -> Full {
@@ -86,7 +88,9 @@ impl Features {
     }
 
     pub(crate) fn start(self, node: &Node) {
-        self.0.into_iter().for_each(|feature| feature.start(node));
+        for feature in self.0 {
+            feature.start(node);
+        }
     }
 }
 

@@ -433,7 +433,9 @@ impl<P: Protocol<Message: Wire> + 'static> Cluster<P> {
                 )
             };
             self.world = Some(World::new(self.n, self.seed, self.links.clone(), make_node));
-            (0..self.n).for_each(|i| self.start(i));
+            for i in 0..self.n {
+                self.start(i);
+            }
         }
         self.world.as_mut().expect("the world was created above")
     }

@@ -25,7 +25,9 @@ impl Cluster {
         // A node probes its network for peers, so the network must contain only the benchmark's nodes.
         let config = Config::new(self.port).with_listen_addr(address(me)).with_net("127.0.0.0/29".parse()?)?;
         let node = ReplicatedMap::new(config.with_insecure_no_key()).await?;
-        (0..me).for_each(|other| node.seed_peer(address(other)));
+        for other in 0..me {
+            node.seed_peer(address(other));
+        }
         tokio::spawn(node.clone().run(CancellationToken::new()));
         self.nodes.push(node);
         Ok(())
@@ -42,7 +44,9 @@ impl trial::Cluster for Cluster {
             cluster.add().await?;
         }
         for (i, node) in cluster.nodes.iter().enumerate() {
-            (0..3).filter(|other| *other != i).for_each(|other| node.seed_peer(address(other)));
+            for other in (0..3).filter(|other| *other != i) {
+                node.seed_peer(address(other));
+            }
         }
         Ok(cluster)
     }

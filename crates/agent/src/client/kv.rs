@@ -70,7 +70,9 @@ pub(super) async fn run(command: &KvCommand, agent: Option<&str>, format: Output
         }
         KvCommand::Import { file, lease_ttl, ack } => {
             let import::Imported { changes, warnings } = import::run(agent, file, *lease_ttl, ack).await?;
-            warnings.iter().for_each(|warning| eprintln!("bruit: warning: {warning}"));
+            for warning in warnings.iter() {
+                eprintln!("bruit: warning: {warning}");
+            }
             if text { println!("imported {}", counted(changes, "change")) } else { output::json(&json!({ "changes": changes })) }
         }
         KvCommand::Watch { prefix, from } => {
@@ -141,7 +143,9 @@ pub(super) fn failure_of(reply: &Reply) -> Option<Failure> {
 }
 
 async fn change_all(agent: Option<&str>, mut changes: Vec<Change>, options: &WriteOptions) -> Result<Value, Failure> {
-    changes.iter_mut().for_each(|change| change.only_if.clone_from(&options.only_if));
+    for change in changes.iter_mut() {
+        change.only_if.clone_from(&options.only_if);
+    }
     write_batch(agent, changes, &options.ack).await
 }
 

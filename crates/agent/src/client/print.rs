@@ -44,7 +44,11 @@ pub(super) fn text(command: &Client, body: &Value) -> Result<(), Failure> {
         Client::Members { name: Some(_), .. } => members(&[decode(body)?]),
         Client::Members { .. } => members(&decode::<Vec<_>>(body)?),
         Client::Peers => peers(&decode(body)?),
-        Client::Tags { .. } => tags(&decode(body)?).into_iter().for_each(|tag| println!("{tag}")),
+        Client::Tags { .. } => {
+            for tag in tags(&decode(body)?) {
+                println!("{tag}");
+            }
+        }
         Client::Info => info(&decode(body)?),
         Client::Health => health(&decode(body)?),
         Client::Join { .. } => println!("joined: {} live members", decode::<Joined>(body)?.live),
@@ -182,7 +186,9 @@ fn health(health: &Health) {
         println!("{check:<12} {}", if *passes { "yes" } else { "NO" });
     }
     let other = health.problems.iter().filter(|(check, _)| !["space", "stored", "united", "whole"].contains(&check.as_str()));
-    other.for_each(|(_, problem)| println!("{}", sanitize(problem)));
+    for (_, problem) in other {
+        println!("{}", sanitize(problem));
+    }
     // Agents of earlier releases have no `problems`, so these two fields are printed instead of their checks' entries.
     if let Some(why) = &health.disk {
         println!("the data directory cannot be written: {}", sanitize(why));
@@ -235,7 +241,9 @@ fn reachability(Reachability { asked, answered, silent, rtt_us }: &Reachability)
     if let RoundTrips { median: Some(median), max: Some(max) } = *rtt_us {
         println!("round trip: median {}, max {}", micros(median), micros(max));
     }
-    silent.iter().for_each(|name| println!("no response: {}", sanitize(name)));
+    for name in silent.iter() {
+        println!("no response: {}", sanitize(name));
+    }
 }
 
 fn reload(Reloaded { changed, restart, warnings }: &Reloaded) {

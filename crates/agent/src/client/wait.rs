@@ -42,7 +42,11 @@ pub(super) async fn run(options: &WaitOptions, agent: Option<&str>, format: Form
             let conditions: Vec<_> = checks.iter().map(Check::to_json).collect();
             output::json(&json!({ "met": met, "waited_ms": start.elapsed().as_millis() as u64, "conditions": conditions }));
         }
-        Format::Text if met => checks.iter().for_each(|check| println!("{}", sanitize(&check.latest.state))),
+        Format::Text if met => {
+            for check in checks.iter() {
+                println!("{}", sanitize(&check.latest.state));
+            }
+        }
         Format::Text => {}
     }
     if met {

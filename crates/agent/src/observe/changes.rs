@@ -28,7 +28,9 @@ impl ChangeLog {
             return render::all(report).iter().for_each(|line| println!("{line}"));
         }
         let now = humantime::format_rfc3339_seconds(SystemTime::now());
-        lines.iter().for_each(|line| println!("{now} {line}"));
+        for line in lines.iter() {
+            println!("{now} {line}");
+        }
     }
 
     /// Returns a line for each change since the previous report.

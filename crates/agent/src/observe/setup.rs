@@ -138,7 +138,9 @@ pub(super) async fn resolve(hosts: &[String]) -> Result<Vec<SocketAddr>, Unresol
     if seeds.is_empty() {
         return Err(Unresolved(errors.join("; ")));
     }
-    errors.iter().for_each(|error| eprintln!("bruit: warning: {}", crate::text::sanitize(error)));
+    for error in errors.iter() {
+        eprintln!("bruit: warning: {}", crate::text::sanitize(error));
+    }
     Ok(seeds)
 }
 

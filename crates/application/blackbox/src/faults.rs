@@ -180,7 +180,9 @@ impl<'a> Nemesis<'a> {
 
     /// Lets the workloads load their initial data, and then starts their clients.
     pub(crate) fn prepare(&mut self) -> Outcome {
-        self.workloads.iter().for_each(|workload| workload.prepare(self.cx));
+        for workload in self.workloads.iter() {
+            workload.prepare(self.cx);
+        }
         self.execute(Step::Settle)
     }
 
@@ -216,11 +218,17 @@ impl<'a> Nemesis<'a> {
             }
             Step::Publish(node) => {
                 poll(DEADLINE, STARTUP_INTERVAL, || self.cx.client.get(node, "/v1/info").ok());
-                self.workloads.iter().for_each(|workload| drop(workload.publish(self.cx, node)));
+                for workload in self.workloads.iter() {
+                    drop(workload.publish(self.cx, node));
+                }
                 thread::sleep(SPREAD_TIME);
             }
             Step::Challenge(node) => self.challenge(node),
-            Step::Flood(node) => self.workloads.iter().for_each(|workload| workload.flood(self.cx, node)),
+            Step::Flood(node) => {
+                for workload in self.workloads.iter() {
+                    workload.flood(self.cx, node);
+                }
+            }
             Step::AwaitReception(node) => reception::observe(self.cx, self.workloads, node),
             Step::InterruptRotation { node, step, delay } => rotation::interrupt(self.cx, node, step, delay)?,
             Step::AttemptRotation { node, down } => rotation::attempt(self.cx, node, down),
@@ -395,7 +403,9 @@ impl<'a> Nemesis<'a> {
             self.starting = self.starting.without(node);
             self.record(ClusterEvent::Ready(node));
             availability::on_ready(self.cx, node);
-            self.workloads.iter().for_each(|workload| workload.on_ready(self.cx, node));
+            for workload in self.workloads.iter() {
+                workload.on_ready(self.cx, node);
+            }
         }
     }
 
@@ -417,7 +427,9 @@ impl<'a> Nemesis<'a> {
     /// Suspends the clients, waits for the workloads to converge, and checks the history so far.
     fn settle(&mut self, is_last: bool) -> Outcome {
         self.cx.suspend_clients();
-        self.workloads.iter().for_each(|workload| workload.settle(self.cx, is_last));
+        for workload in self.workloads.iter() {
+            workload.settle(self.cx, is_last);
+        }
         self.check_processes()?;
         if self.cx.history.inspect(|history| check::run(history).violations.is_empty()) {
             Ok(())

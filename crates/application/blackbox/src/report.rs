@@ -14,7 +14,9 @@ impl Counts {
     }
 
     pub(crate) fn merge(&mut self, other: &Counts) {
-        other.0.iter().for_each(|(name, count)| self.add(name, *count));
+        for (name, count) in other.0.iter() {
+            self.add(name, *count);
+        }
     }
 
     pub(crate) fn total(&self) -> u64 {

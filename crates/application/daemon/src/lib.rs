@@ -195,7 +195,9 @@ async fn serve(
     // This copy would keep encryption keys in memory after a reload has replaced them.
     drop(std::mem::take(&mut listening.launch.settings));
     listening.routes.send_replace(Some(api::router(Arc::clone(&agent))));
-    listening.monitoring.iter().for_each(|monitoring| monitoring.attach(&agent));
+    for monitoring in listening.monitoring.iter() {
+        monitoring.attach(&agent);
+    }
     if let Some(damage) = agent.node.damage() {
         warn!(target: LOG, %damage, "the data directory contains damaged data");
     }

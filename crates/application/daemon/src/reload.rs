@@ -50,7 +50,9 @@ pub(super) async fn reload(agent: &Agent) -> Result<Reloaded, Refused> {
 
 /// Logs errors or warnings about the settings.
 pub(super) fn log_faults<'a>(faults: impl IntoIterator<Item = &'a Fault>) {
-    faults.into_iter().for_each(|f| warn!(target: LOG, at = %f.at, help = f.help, "{}", f.message));
+    for f in faults {
+        warn!(target: LOG, at = %f.at, help = f.help, "{}", f.message);
+    }
 }
 
 /// Loads the settings on a separate thread, so that a hung mount blocks nothing else. The thread holds the reload lock until
@@ -102,7 +104,9 @@ async fn apply(agent: &Agent, mut read: Loaded) -> Result<Reloaded, Refused> {
     log_faults(&read.warnings);
     let warnings = read.warnings().collect();
     let mut faults = Faults::default();
-    FEATURES.iter().flat_map(|feature| (feature.reload_errors)(agent, &read.settings)).for_each(|fault| faults.add(fault));
+    for fault in FEATURES.iter().flat_map(|feature| (feature.reload_errors)(agent, &read.settings)) {
+        faults.add(fault);
+    }
     if !faults.is_empty() {
         return Err(Refused::Settings(faults));
     }
@@ -127,7 +131,9 @@ async fn apply(agent: &Agent, mut read: Loaded) -> Result<Reloaded, Refused> {
 /// Returns the running settings, updated with the new values of the reloadable settings.
 fn merge_reloadable(running: &Loaded, read: Loaded) -> Loaded {
     let mut next = running.clone();
-    SETTINGS.iter().filter_map(|setting| setting.reload).for_each(|reload| reload(&mut next.settings, &read.settings));
+    for reload in SETTINGS.iter().filter_map(|setting| setting.reload) {
+        reload(&mut next.settings, &read.settings);
+    }
     next.tags = read.tags;
     next.tables = read.tables;
     next.values.retain(|x| x.0.reload.is_none());

@@ -240,8 +240,12 @@ fn load_with(options: &AgentOptions, running: Option<&Running>, variables: Vec<(
         }
     }
     warnings.extend(FEATURES.iter().flat_map(|feature| (feature.warnings)(&settings, &values)));
-    FEATURES.iter().flat_map(|feature| (feature.errors)(&settings, &values)).for_each(|fault| faults.add(fault));
-    startable::conflicts(&settings, &values).into_iter().for_each(|fault| faults.add(fault));
+    for fault in FEATURES.iter().flat_map(|feature| (feature.errors)(&settings, &values)) {
+        faults.add(fault);
+    }
+    for fault in startable::conflicts(&settings, &values) {
+        faults.add(fault);
+    }
     if !values.iter().any(|x| x.0.name == "key_file") {
         let empty = (has_empty_key_file && settings.encrypt != Some(Encrypt::Off)).then(guard::empty_key_file);
         if let Some(fault) = empty.or_else(|| guard::check_plaintext(&settings, &values, running)) {

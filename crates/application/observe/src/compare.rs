@@ -135,7 +135,9 @@ fn group<V: Ord>(pairs: impl Iterator<Item = (V, impl ToString)> + Clone, text: 
         return None;
     }
     let mut groups = Values::new();
-    pairs.for_each(|(value, holder)| groups.entry(text(value)).or_default().push(holder.to_string()));
+    for (value, holder) in pairs {
+        groups.entry(text(value)).or_default().push(holder.to_string());
+    }
     Some(groups)
 }
 

@@ -39,7 +39,9 @@ impl Report {
     /// Returns the number of members with each status.
     pub fn counts(&self) -> BTreeMap<Status, usize> {
         let mut counts = BTreeMap::new();
-        self.members.iter().for_each(|named| *counts.entry(named.member.status).or_default() += 1);
+        for named in self.members.iter() {
+            *counts.entry(named.member.status).or_default() += 1;
+        }
         counts
     }
 }

@@ -135,7 +135,9 @@ impl Tracker {
         let is_failed_seed =
             |node, answers: &Answers| selection.seeds().contains(&node) && matches!(answers.latest, Some(Err(_)));
         self.answers.retain(|node, answers| selection.contains(*node) || is_failed_seed(*node, answers));
-        selection.nodes().for_each(|node| _ = self.answers.entry(node).or_default());
+        for node in selection.nodes() {
+            _ = self.answers.entry(node).or_default();
+        }
 
         let age = |time: Option<Duration>| time.map(|time| now.saturating_sub(time).as_secs());
         let node = |(address, answers): (&SocketAddr, &Answers)| NodeReport {

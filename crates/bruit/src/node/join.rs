@@ -56,7 +56,9 @@ impl Node {
             join(self.handle.commands(), addresses.clone()).await?.into_iter().zip(addresses).collect();
         while !pending.is_empty() {
             let Ok(event) = timeout_at(end, events.next()).await else {
-                pending.drain(..).for_each(|(_, at)| failed.add(self.names.contact(at), CloseReason::Late, None));
+                for (_, at) in pending.drain(..) {
+                    failed.add(self.names.contact(at), CloseReason::Late, None);
+                }
                 break;
             };
             match event.ok_or(Stopped)? {
@@ -73,12 +75,12 @@ impl Node {
                         return Err(JoinError::NameTaken { name: self.name().into() });
                     }
                     let over = pending.extract_if(.., |x| x.0 == contact);
-                    over.for_each(|(_, at)| {
+                    for (_, at) in over {
                         match self.loopback_problem(at).filter(|_| mismatch.is_none() && why != CloseReason::Refused) {
                             Some(problem) => failed.unroutable(self.names.contact(at), &problem),
                             None => failed.add(self.names.contact(at), why, mismatch),
                         }
-                    });
+                    }
                 }
                 // The result may be among the dropped events, so contact the remaining seeds again.
                 Event::Lagged(_) => {

@@ -294,7 +294,9 @@ impl Driver {
 
     async fn local(&self, platform: &dyn Platform, bound: SocketAddr) -> Result<Local, StartError> {
         let mut addresses: Vec<SocketAddr> = self.advertise.iter().copied().map(Sockets::inward).collect();
-        addresses.iter_mut().filter(|a| a.port() == 0).for_each(|a| a.set_port(bound.port()));
+        for a in addresses.iter_mut().filter(|a| a.port() == 0) {
+            a.set_port(bound.port());
+        }
         if addresses.is_empty() {
             addresses.push(address::initial(bound, &self.seeds).await?);
         }

@@ -150,7 +150,9 @@ impl<T> ChecksumIndex<T> {
             return sum;
         }
         add(&self.blocks[from.0].entries[from.1..], (from.1 == 0).then_some(self.blocks[from.0].fingerprint_sum));
-        self.blocks[from.0 + 1..upto.0].iter().for_each(|block| add(&block.entries, Some(block.fingerprint_sum)));
+        for block in self.blocks[from.0 + 1..upto.0].iter() {
+            add(&block.entries, Some(block.fingerprint_sum));
+        }
         if upto.1 > 0 {
             add(&self.blocks[upto.0].entries[..upto.1], None);
         }

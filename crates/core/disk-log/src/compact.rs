@@ -191,7 +191,9 @@ impl Compaction {
                         }
                         Pass::Supersede => {
                             let later = positions.filter(|(position, _)| position.at >= self.to.at);
-                            later.for_each(|(_, change)| self.index.supersede(change.key));
+                            for (_, change) in later {
+                                self.index.supersede(change.key);
+                            }
                             true
                         }
                         Pass::Write => {

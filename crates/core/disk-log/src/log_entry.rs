@@ -116,7 +116,9 @@ pub(crate) fn start(prefix: &[u8]) -> usize {
 
 /// Encodes the changes of a batch.
 pub(crate) fn put_batch(out: &mut Vec<u8>, batch: &Batch) {
-    batch.iter().for_each(|(key, value)| put_change(out, key, value.as_deref()));
+    for (key, value) in batch.iter() {
+        put_change(out, key, value.as_deref());
+    }
 }
 
 /// Encodes one change.

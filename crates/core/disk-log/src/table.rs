@@ -330,7 +330,9 @@ fn encode(batches: &[Batch]) -> io::Result<Vec<u8>> {
         return Err(io::Error::new(io::ErrorKind::InvalidInput, error));
     }
     let mut changes = Vec::with_capacity(size);
-    batches.iter().for_each(|batch| log_entry::put_batch(&mut changes, batch));
+    for batch in batches.iter() {
+        log_entry::put_batch(&mut changes, batch);
+    }
     Ok(changes)
 }
 

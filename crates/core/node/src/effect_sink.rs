@@ -74,7 +74,9 @@ impl<P: Protocol> EffectSink<P> {
         if let ([Some(bytes), _], Some(body)) = (&closed, body) {
             self.tap(Direction::Out, to, bytes, body);
         }
-        closed.into_iter().flatten().for_each(|bytes| self.emit_packet(to.address, bytes));
+        for bytes in closed.into_iter().flatten() {
+            self.emit_packet(to.address, bytes);
+        }
     }
 
     /// Returns whether the tap is enabled and samples the next packet.

@@ -41,7 +41,9 @@ impl Mismatches {
 
     /// Records the result of an outbound connection: a mismatch, or `None` if there was none.
     pub(crate) fn on_outbound(&mut self, now: Time, to: SocketAddr, mismatch: Option<Mismatch>) {
-        self.outbound.iter_mut().filter(|seen| seen.address == to).for_each(|seen| seen.is_current = false);
+        for seen in self.outbound.iter_mut().filter(|seen| seen.address == to) {
+            seen.is_current = false;
+        }
         if let Some(mismatch) = mismatch {
             record(&mut self.outbound, |seen| seen.address == to && seen.mismatch == mismatch, now, to, mismatch);
         }

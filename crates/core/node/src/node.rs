@@ -75,7 +75,9 @@ impl<P: Protocol> Node<P> {
         let was_plaintext = envelope.encryption_stats().is_none();
         envelope.set_encryption(label, encryption);
         if was_plaintext {
-            book.records().for_each(|(peer, record)| envelope.set_peer_session(peer, Some(record.session()), book.find(peer)));
+            for (peer, record) in book.records() {
+                envelope.set_peer_session(peer, Some(record.session()), book.find(peer));
+            }
         }
     }
 
@@ -483,7 +485,9 @@ where
             self.settle();
         }
         if clocks_diverged {
-            self.effects.streams.ids().into_iter().for_each(|stream| self.reset_stream(stream));
+            for stream in self.effects.streams.ids() {
+                self.reset_stream(stream);
+            }
             self.settle();
         }
     }

@@ -115,7 +115,9 @@ impl<P: Protocol> ConformanceTest<'_, P> {
                 self.assert_bounded(&cluster, site);
             }
             cluster.run(Duration::from_secs(120));
-            (1..=self.ids.len() as u32).for_each(|site| self.assert_bounded(&cluster, site));
+            for site in 1..=self.ids.len() as u32 {
+                self.assert_bounded(&cluster, site);
+            }
         }
     }
 

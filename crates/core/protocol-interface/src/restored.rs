@@ -21,7 +21,9 @@ impl Restored {
     /// Creates a `Restored` from a map of rows.
     pub fn new(rows: BTreeMap<Vec<u8>, Vec<u8>>) -> Restored {
         let mut sorted = SortedRows::default();
-        rows.into_iter().for_each(|(key, value)| sorted.push(&key, &value));
+        for (key, value) in rows {
+            sorted.push(&key, &value);
+        }
         Restored::from(sorted)
     }
 
@@ -30,7 +32,9 @@ impl Restored {
         let prefix = self.key(&[X::LANE]);
         let mut subset = SortedRows::default();
         let rows = self.0.rows.iter_from(prefix.clone()).map_while(|(key, value)| Some((key.strip_prefix(&*prefix)?, value)));
-        rows.for_each(|(key, value)| subset.push(key, value));
+        for (key, value) in rows {
+            subset.push(key, value);
+        }
         Restored::from(subset)
     }
 

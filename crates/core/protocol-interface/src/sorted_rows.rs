@@ -87,7 +87,9 @@ impl SortedRows {
             }
             self.push_encoded(&block[copied..]);
         }
-        changes.filter_map(|(key, value)| Some((key, value?))).for_each(|(key, value)| self.push(key, value));
+        for (key, value) in changes.filter_map(|(key, value)| Some((key, value?))) {
+            self.push(key, value);
+        }
     }
 
     /// Returns the packed size of all rows, in bytes.

@@ -218,7 +218,9 @@ impl Core {
         self.events = if membership == Membership::Both {
             self.events.also_carried()
         } else {
-            self.swim.enable_partial_membership().iter().for_each(|record| view.add_passive(&mut self.rngs.3, record));
+            for record in self.swim.enable_partial_membership().iter() {
+                view.add_passive(&mut self.rngs.3, record);
+            }
             self.events.carried()
         };
         self.view = Some(Box::new(view));

@@ -54,7 +54,9 @@ fn reject(c: &mut Criterion) {
             let mut bob = if is_encrypted { encrypted(BOB, 20) } else { Envelope::plaintext("bench", BOB) };
             bob.set_peer_session(ALICE, knows_sender.then_some(10), None);
             // Use up the eight replies allowed per second, which cost more than a plain rejection.
-            (0..8).for_each(|_| drop(bob.open(Time(1), from, &packet)));
+            for _ in 0..8 {
+                drop(bob.open(Time(1), from, &packet));
+            }
             group.bench_function(format!("{name}, {size} B"), |b| {
                 b.iter(|| assert!(bob.open(Time(1), from, black_box(&packet)).is_err()))
             });

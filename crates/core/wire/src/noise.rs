@@ -110,7 +110,9 @@ impl Noise {
         let mut text = Vec::with_capacity(4 + body.len());
         put_length(body, &mut text);
         text.extend_from_slice(body);
-        text.chunks(MAX_RECORD).for_each(|text| self.record(text, out));
+        for text in text.chunks(MAX_RECORD) {
+            self.record(text, out);
+        }
     }
 
     /// Appends the end-of-stream record, which lets the peer distinguish a normal end from truncation.

@@ -185,7 +185,9 @@ impl Sessions {
         let known = revived.map_or(new, |EndedSession { windows, last_active }| PeerSession { windows, last_active, ..new });
         let old = p.set_from_record(PeerSession { record_address: at, ..known });
         self.owners.insert(session, peer);
-        old.into_iter().for_each(|old| self.retire(old));
+        for old in old {
+            self.retire(old);
+        }
     }
 
     /// Returns the peer that owns an active session.

@@ -364,7 +364,11 @@ impl Protocol for Aggregate {
         match message {
             Message::Ask(ask) => self.on_request(cx, peer, ask),
             Message::Report(id, totals) => self.on_report(cx, from, (peer, id), &totals),
-            Message::Heard(id) => self.tasks.iter_mut().for_each(|task| task.on_ack(cx.now, &mut self.task_cx, (peer, id))),
+            Message::Heard(id) => {
+                for task in self.tasks.iter_mut() {
+                    task.on_ack(cx.now, &mut self.task_cx, (peer, id));
+                }
+            }
             Message::Keep(query) => self.on_renewal(cx, query),
             Message::Wave(wave, ask) => self.on_wave(cx, peer, wave, ask),
         }
@@ -379,7 +383,9 @@ impl Protocol for Aggregate {
     fn on_peer(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, change: Change) {
         // A former neighbour may still be alive, so a wave keeps waiting for its report.
         if matches!(change, Change::Down | Change::Left) && self.waves.is_none() {
-            self.tasks.iter_mut().for_each(|task| task.on_peer_down(cx, &mut self.task_cx, peer));
+            for task in self.tasks.iter_mut() {
+                task.on_peer_down(cx, &mut self.task_cx, peer);
+            }
         }
         if matches!(change, Change::Up | Change::Down | Change::Left) {
             self.task_cx.mark_responsive(peer);

@@ -256,7 +256,9 @@ impl Task {
         if self.wave.is_some() {
             let from = if let Requester::Peer(peer, _) = self.requester { Some(peer) } else { None };
             let others = sorted_peers(cx).into_iter().filter(|peer| Some(*peer) != from);
-            others.for_each(|peer| self.start_request(cx, task_cx, peer, None));
+            for peer in others {
+                self.start_request(cx, task_cx, peer, None);
+            }
         }
     }
 
@@ -338,7 +340,9 @@ impl Task {
         }
         if let Some(subtree) = subtree {
             let members = std::mem::take(&mut self.members);
-            self.ring(task_cx, &Sorted(&members)).descendants(subtree, peer).for_each(|peer| self.totals.add_missing(peer));
+            for peer in self.ring(task_cx, &Sorted(&members)).descendants(subtree, peer) {
+                self.totals.add_missing(peer);
+            }
             self.members = members;
         }
     }

@@ -93,7 +93,9 @@ impl Totals {
         self.answered += other.answered;
         self.outside += other.outside;
         self.unnamed += other.unnamed;
-        other.missing.iter().for_each(|peer| self.add_missing(*peer));
+        for peer in other.missing.iter() {
+            self.add_missing(*peer);
+        }
         self.count += other.count;
         self.sum += other.sum;
         self.min = extreme(self.min, other.min, f64::lt);
@@ -175,7 +177,9 @@ impl Totals {
     /// Replaces the id `from` with `to`. On the wire [`PeerId::NONE`] stands for the sender, which allows the compact encoding.
     pub(crate) fn with_id_replaced(mut self, from: PeerId, to: PeerId) -> Totals {
         let sample = self.min.iter_mut().chain(&mut self.max).chain(&mut self.top);
-        sample.filter(|sample| sample.peer == from).for_each(|sample| sample.peer = to);
+        for sample in sample.filter(|sample| sample.peer == from) {
+            sample.peer = to;
+        }
         if let Some(name) = self.called.remove(&from) {
             self.called.insert(to, name);
         }
@@ -226,19 +230,25 @@ impl Totals {
         if self.count > 0 {
             put_varint(out, self.count.into());
             put_number(out, self.sum);
-            self.min.iter().chain(&self.max).for_each(|sample| put_sample(out, sample));
+            for sample in self.min.iter().chain(&self.max) {
+                put_sample(out, sample);
+            }
         }
         if silent {
             put_varint(out, self.unnamed.into());
             put_varint(out, self.missing.len() as u64);
-            self.missing.iter().for_each(|peer| out.extend_from_slice(&peer.0.to_be_bytes()));
+            for peer in self.missing.iter() {
+                out.extend_from_slice(&peer.0.to_be_bytes());
+            }
         }
         if self.sketch.count() > 0 {
             self.sketch.encode(out);
         }
         if !self.top.is_empty() {
             out.push(self.top.len() as u8);
-            self.top.iter().for_each(|sample| put_sample(out, sample));
+            for sample in self.top.iter() {
+                put_sample(out, sample);
+            }
         }
         if !self.names.is_empty() {
             put_varint(out, self.names.len() as u64);

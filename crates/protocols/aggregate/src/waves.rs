@@ -84,7 +84,9 @@ impl Aggregate {
         };
         match state {
             Seen::Yes => {
-                self.tasks.iter_mut().for_each(|task| task.on_duplicate(peer, &wave));
+                for task in self.tasks.iter_mut() {
+                    task.on_duplicate(peer, &wave);
+                }
                 return self.task_cx.send(cx, peer, empty);
             }
             // The peer may be waiting for the dropped report. An empty one would hide the loss; a timeout exposes it.

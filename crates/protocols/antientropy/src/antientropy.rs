@@ -273,7 +273,9 @@ where
         }
         let mut peers = Vec::new();
         cx.pick(1, &|_| false, &mut peers);
-        peers.into_iter().for_each(|peer| self.compare(cx, peer));
+        for peer in peers {
+            self.compare(cx, peer);
+        }
     }
 
     fn on_peer(&mut self, _: &mut Context<'_, Self>, _: PeerId, change: Change) {

@@ -63,7 +63,9 @@ impl<K: Wire, V: Wire> Wire for Entry<K, V> {
             }
             Body::Deleted(sites) => {
                 put_varint(out, sites.len() as u64 + 1);
-                sites.iter().for_each(|site| out.extend(site.0.to_be_bytes()));
+                for site in sites.iter() {
+                    out.extend(site.0.to_be_bytes());
+                }
             }
         }
     }

@@ -225,7 +225,9 @@ where
 
     pub(crate) fn send_checksums(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow, part: Part) {
         let mut sums = [0; FANOUT];
-        sums.iter_mut().zip(part.parts()).for_each(|(sum, part)| *sum = self.ledger.checksum(Order::Place, part.span()).prints);
+        for (sum, part) in sums.iter_mut().zip(part.parts()) {
+            *sum = self.ledger.checksum(Order::Place, part.span()).prints;
+        }
         turn.send(Message::Sums { flow, part, sums });
     }
 

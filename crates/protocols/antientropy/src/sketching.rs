@@ -132,7 +132,9 @@ where
         let mut partial = at.map(|at| self.partial_sketches.remove(at)).filter(|partial| partial.sum == sum);
         let known = partial.get_or_insert_with(|| PartialSketch { peer, sum, cells: Vec::new(), tried: 0 });
         known.cells.resize(known.cells.len().max(end), None);
-        known.cells[first..end].iter_mut().zip(cells).for_each(|(known, cell)| *known = Some(*cell));
+        for (known, cell) in known.cells[first..end].iter_mut().zip(cells) {
+            *known = Some(*cell);
+        }
         let cells = known.cells.iter().flatten().count();
         // Require an eighth more cells for each attempt, so that the total work is linear in the cells whatever a peer sends.
         if end == upto && cells > known.tried + known.tried / 8 {
@@ -209,7 +211,9 @@ where
     pub(crate) fn on_key_hashes(&mut self, turn: &mut Turn<'_, '_, L>, key_hashes: &[u64]) {
         for key_hash in key_hashes {
             let versions: Vec<_> = self.ledger.versions(Order::Place, Span::of_key_hash(*key_hash)).take(2).collect();
-            versions.into_iter().for_each(|version| self.send_version(turn, version));
+            for version in versions {
+                self.send_version(turn, version);
+            }
         }
     }
 

@@ -125,9 +125,13 @@ where
         let Some(session) = self.sessions.iter_mut().find(|session| session.stream == stream) else { return };
         match message {
             Message::Items(items) => {
-                items.iter().for_each(|item| session.on_received(item));
+                for item in items.iter() {
+                    session.on_received(item);
+                }
                 self.count_fetched(stream, items.len() as u64);
-                items.into_iter().for_each(|item| self.on_item(cx, item));
+                for item in items {
+                    self.on_item(cx, item);
+                }
             }
             Message::Piece { at, size, bytes } => match session.on_piece(self.config.item, at, size, &bytes) {
                 Ok(None) => {}
@@ -177,9 +181,9 @@ where
 
     /// Closes the local side of the streams whose sessions have finished.
     pub(crate) fn close_done(&mut self, cx: &mut Context<'_, Self>) {
-        self.sessions.iter_mut().filter(|session| session.is_done()).for_each(|session| {
+        for session in self.sessions.iter_mut().filter(|session| session.is_done()) {
             session.on_closed();
             cx.close(session.stream);
-        });
+        }
     }
 }

@@ -140,7 +140,9 @@ fn sum_size(sum: Checksum) -> usize {
 /// Encodes a varint count and sixteen bytes per cell.
 fn put_cells(out: &mut Vec<u8>, cells: &[u128]) {
     put_varint(out, cells.len() as u64);
-    cells.iter().for_each(|cell| out.extend(cell.to_be_bytes()));
+    for cell in cells.iter() {
+        out.extend(cell.to_be_bytes());
+    }
 }
 
 fn cells(input: &mut Reader<'_>) -> Result<Vec<u128>, Malformed> {
@@ -182,7 +184,9 @@ impl<K: Wire, Item: Wire> Wire for Message<K, Item> {
                 put_span(out, *span);
                 then.encode(out);
                 put_varint(out, versions.len() as u64);
-                versions.iter().for_each(|version| version.encode(out));
+                for version in versions.iter() {
+                    version.encode(out);
+                }
             }
             Message::More { flow, order, span } => {
                 out.push(head(MORE, *flow, *order, 0));
@@ -200,7 +204,9 @@ impl<K: Wire, Item: Wire> Wire for Message<K, Item> {
             Message::Sums { flow, part, sums } => {
                 out.push(head(SUMS, *flow, Order::Place, 0));
                 part.encode(out);
-                sums.iter().for_each(|sum| out.extend(sum.to_be_bytes()));
+                for sum in sums.iter() {
+                    out.extend(sum.to_be_bytes());
+                }
             }
             Message::Sketch { flow, sum, counts, cells } => {
                 out.extend([extended_head(*flow), SKETCH]);
@@ -211,27 +217,37 @@ impl<K: Wire, Item: Wire> Wire for Message<K, Item> {
             Message::Cells { flow, sum, first, upto, cells } => {
                 out.extend([extended_head(*flow), CELLS]);
                 put_sum(out, *sum);
-                [first, upto].iter().for_each(|at| out.extend(at.to_be_bytes()));
+                for at in [first, upto].iter() {
+                    out.extend(at.to_be_bytes());
+                }
                 put_cells(out, cells);
             }
             Message::Further { flow, sum, first, upto } => {
                 out.extend([extended_head(*flow), FURTHER]);
                 put_sum(out, *sum);
-                [first, upto].iter().for_each(|at| out.extend(at.to_be_bytes()));
+                for at in [first, upto].iter() {
+                    out.extend(at.to_be_bytes());
+                }
             }
             Message::Places(key_hashes) => {
                 out.extend([extended_head(NO_FLOW), PLACES]);
                 put_varint(out, key_hashes.len() as u64);
-                key_hashes.iter().for_each(|key_hash| out.extend(key_hash.to_be_bytes()));
+                for key_hash in key_hashes.iter() {
+                    out.extend(key_hash.to_be_bytes());
+                }
             }
             Message::Items(items) => {
                 out.extend([extended_head(NO_FLOW), ITEMS]);
                 put_varint(out, items.len() as u64);
-                items.iter().for_each(|item| item.encode(out));
+                for item in items.iter() {
+                    item.encode(out);
+                }
             }
             Message::Piece { at, size, bytes } => {
                 out.extend([extended_head(NO_FLOW), PIECE]);
-                [at, size].iter().for_each(|number| out.extend(number.to_be_bytes()));
+                for number in [at, size].iter() {
+                    out.extend(number.to_be_bytes());
+                }
                 put_bytes(out, bytes);
             }
             Message::Fetch(span) => {

@@ -70,7 +70,9 @@ impl<S: Spread> State<S> {
         for (key, value) in outcome.changed {
             cx.notify(Event::Changed { node, key, value });
         }
-        outcome.gone.into_iter().for_each(|key| self.notify_key_removed(cx, node, key));
+        for key in outcome.gone {
+            self.notify_key_removed(cx, node, key);
+        }
         if self.config.beats() && delta.age == 0 {
             self.on_heartbeat(cx, node, later);
         }
@@ -194,7 +196,9 @@ impl<S: Spread> State<S> {
     pub(crate) fn stop(&mut self, cx: &mut Context<'_, Self>) {
         self.phase = Phase::Stopped;
         self.tree = Tree::default();
-        [Timer::Round, Timer::Shadow, Timer::Sweep, Timer::Rebuild].into_iter().for_each(|timer| cx.cancel(timer));
+        for timer in [Timer::Round, Timer::Shadow, Timer::Sweep, Timer::Rebuild] {
+            cx.cancel(timer);
+        }
     }
 }
 

@@ -51,7 +51,9 @@ impl<S: Spread> State<S> {
     /// Keeps phi from counting a pause of the local node against its peers.
     pub(crate) fn discount_pause(&mut self, now: Time, lost: Duration) {
         self.detection.phi_suspended_until = now + self.config.guard;
-        self.table.iter_mut().filter_map(|(_, entry)| entry.arrivals.as_mut()).for_each(|arrivals| arrivals.pause(lost));
+        for arrivals in self.table.iter_mut().filter_map(|(_, entry)| entry.arrivals.as_mut()) {
+            arrivals.pause(lost);
+        }
     }
 
     /// Returns the suspicion level of `node`, or `None` if it is the local node or none of its heartbeats has arrived.

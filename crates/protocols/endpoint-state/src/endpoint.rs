@@ -139,7 +139,9 @@ impl Endpoint {
     pub(crate) fn start_generation(&mut self, generation: u64, same_process: bool) {
         let mut values = self.values.take().filter(|_| same_process);
         if let Some(values) = &mut values {
-            values.by_key.iter_mut().for_each(|(_, value)| value.version = 0);
+            for (_, value) in values.by_key.iter_mut() {
+                value.version = 0;
+            }
             values.latest = 0;
             values.has_carried_over = true;
             values.retain(|_, _| true);

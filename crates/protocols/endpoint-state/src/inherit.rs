@@ -35,7 +35,9 @@ impl<S: Spread> State<S> {
     /// Republishes shared values with their original timestamps. A value that does not fit is left to the next successor.
     pub(crate) fn republish_all(&mut self, cx: &mut Context<'_, Self>, values: &[(Key, Value)]) {
         let above = self.own().max_version();
-        values.iter().for_each(|(key, value)| _ = self.republish(cx, key, value));
+        for (key, value) in values.iter() {
+            _ = self.republish(cx, key, value);
+        }
         if self.own().max_version() > above {
             self.disseminate(cx, self.me, above, None);
         }

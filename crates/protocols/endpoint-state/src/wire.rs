@@ -191,7 +191,9 @@ fn put_digests(out: &mut Vec<u8>, base: u64, digests: &[Digest]) {
 
 fn put_deltas(out: &mut Vec<u8>, base: u64, deltas: &[Delta]) {
     put_varint(out, deltas.len() as u64);
-    deltas.iter().for_each(|delta| put_delta(out, base, delta));
+    for delta in deltas.iter() {
+        put_delta(out, base, delta);
+    }
 }
 
 fn put_delta(out: &mut Vec<u8>, base: u64, delta: &Delta) {

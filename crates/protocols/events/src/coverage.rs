@@ -49,7 +49,9 @@ impl<S: Spread> Events<S> {
     pub fn cancel_coverage(&mut self, id: EventId) {
         self.trackers.iter_mut().filter(|tracker| tracker.id == id).for_each(CoverageTracker::end);
         // A deferred event has no tracker yet, and must not get one when it is published.
-        self.deferred.iter_mut().filter(|event| event.stamp.id == id).for_each(|event| event.wait = Wait::No);
+        for event in self.deferred.iter_mut().filter(|event| event.stamp.id == id) {
+            event.wait = Wait::No;
+        }
     }
 
     /// Chooses between named and counted coverage for a cluster with this many peers.

@@ -58,7 +58,9 @@ impl<S: Spread> Events<S> {
             && let Some(peer) = cx.pick_one(&|_| false)
         {
             self.batch.on_loss(now);
-            due.into_iter().for_each(|id| cx.send(peer, Message::Answer { id, seq: REQUEST_SEQ, answer: Answer::NotMine }));
+            for id in due {
+                cx.send(peer, Message::Answer { id, seq: REQUEST_SEQ, answer: Answer::NotMine });
+            }
         }
     }
 

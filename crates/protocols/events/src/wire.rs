@@ -209,7 +209,9 @@ fn put_have(out: &mut Vec<u8>, have: &Have) {
         Have::Ids(ids) => {
             out.push(1);
             put_varint(out, ids.len() as u64);
-            ids.iter().for_each(|id| out.extend_from_slice(&id.0.to_be_bytes()));
+            for id in ids.iter() {
+                out.extend_from_slice(&id.0.to_be_bytes());
+            }
         }
         Have::Bits { view, bits } => {
             out.push(2);
@@ -263,7 +265,9 @@ fn put_floor(out: &mut Vec<u8>, floor: Option<Stamp>) {
 
 fn put_fingerprints(out: &mut Vec<u8>, fingerprints: &[u32]) {
     put_varint(out, fingerprints.len() as u64);
-    fingerprints.iter().for_each(|fingerprint| out.extend_from_slice(&fingerprint.to_be_bytes()));
+    for fingerprint in fingerprints.iter() {
+        out.extend_from_slice(&fingerprint.to_be_bytes());
+    }
 }
 
 fn flag(input: &mut Reader<'_>) -> Result<bool, Malformed> {

@@ -105,7 +105,9 @@ impl Assignment<'_> {
         }
         for (index, acceptor) in (0..).zip(acceptors) {
             self.load[usize::from(index)] += acceptor.slots.len();
-            acceptor.slots.into_iter().for_each(|(_, slot)| self.owners[usize::from(slot)][rank] = index);
+            for (_, slot) in acceptor.slots {
+                self.owners[usize::from(slot)][rank] = index;
+            }
         }
         unassigned
     }

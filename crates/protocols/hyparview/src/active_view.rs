@@ -497,7 +497,9 @@ impl HyParView {
     }
 
     fn insert_alternatives(&mut self, cx: Cx<'_, '_>, others: Vec<PeerDescriptor>) {
-        others.into_iter().take(MAX_ALTERNATIVES).for_each(|descriptor| self.insert_passive(cx, descriptor, false, &[]));
+        for descriptor in others.into_iter().take(MAX_ALTERNATIVES) {
+            self.insert_passive(cx, descriptor, false, &[]);
+        }
     }
 
     /// Picks up to `max` random neighbours, excluding those for which `skip` returns `true`.

@@ -65,7 +65,9 @@ impl HyParView {
         let max = self.config.pings;
         let late = |link: &Neighbour| link.pings > 0 && link.due <= now;
         let failed = self.links.iter().filter(|link| late(link) && link.pings >= max).map(|link| link.descriptor.id());
-        failed.collect::<Vec<PeerId>>().into_iter().for_each(|peer| self.fail(cx, peer));
+        for peer in failed.collect::<Vec<PeerId>>() {
+            self.fail(cx, peer);
+        }
         self.ping(cx, late);
     }
 

@@ -246,8 +246,12 @@ impl HyParView {
             let other = links.get(i ^ 1).map(|other| other.descriptor.clone());
             cx.send(link.descriptor.id(), Message::Disconnect(other));
         }
-        links.into_iter().for_each(|link| self.notify_change(cx, link.descriptor.id(), Change::Left));
-        [Timer::Beat, Timer::Answer, Timer::Shuffle].into_iter().for_each(|timer| cx.cancel(timer));
+        for link in links {
+            self.notify_change(cx, link.descriptor.id(), Change::Left);
+        }
+        for timer in [Timer::Beat, Timer::Answer, Timer::Shuffle] {
+            cx.cancel(timer);
+        }
         self.left = true;
     }
 
@@ -265,7 +269,9 @@ impl HyParView {
         let old = std::mem::replace(&mut self.descriptor, PeerDescriptor::of(&record));
         self.record = record;
         if !old.has_addresses_of(&self.descriptor) {
-            self.links.iter_mut().for_each(|link| link.has_old_address = true);
+            for link in self.links.iter_mut() {
+                link.has_old_address = true;
+            }
             self.announce_address(cx);
         }
     }
@@ -375,6 +381,8 @@ impl Protocol for HyParView {
     }
 
     fn on_pause(&mut self, cx: &mut Context<'_, Self>, lost: Duration) {
-        self.links.iter_mut().for_each(|link| (link.last_seen, link.pings) = ((link.last_seen + lost).min(cx.now), 0));
+        for link in self.links.iter_mut() {
+            (link.last_seen, link.pings) = ((link.last_seen + lost).min(cx.now), 0);
+        }
     }
 }

@@ -82,7 +82,9 @@ const ACK: u8 = 1 << 7;
 
 fn put_descriptors(out: &mut Vec<u8>, descriptors: &[PeerDescriptor]) {
     out.push(descriptors.len() as u8);
-    descriptors.iter().for_each(|descriptor| descriptor.encode(out));
+    for descriptor in descriptors.iter() {
+        descriptor.encode(out);
+    }
 }
 
 fn read_descriptors(input: &mut Reader<'_>) -> Result<Vec<PeerDescriptor>, Malformed> {
@@ -141,7 +143,9 @@ impl Wire for Message {
                 out.push(CENSUS);
                 out.extend(epoch.to_be_bytes());
                 out.push(lowest.len() as u8);
-                lowest.iter().for_each(|hash| out.extend(hash.to_be_bytes()));
+                for hash in lowest.iter() {
+                    out.extend(hash.to_be_bytes());
+                }
             }
             Message::Shuffle(descriptors, hops_left) => {
                 out.extend([SHUFFLE, *hops_left]);

@@ -20,7 +20,9 @@ impl HyParView {
     /// to detect islands.
     pub fn join(&mut self, cx: &mut Context<'_, Self>, contacts: &[PeerId]) {
         self.seeds.retain(|seed| !contacts.contains(seed));
-        contacts.iter().rev().for_each(|contact| self.seeds.push_front(*contact));
+        for contact in contacts.iter().rev() {
+            self.seeds.push_front(*contact);
+        }
         self.seeds.truncate(MAX_SEEDS);
         self.refusals = 0;
         self.retry_at = cx.now;
@@ -102,7 +104,9 @@ impl HyParView {
         {
             self.usage.forwarded += 1;
             let walk = Message::ForwardJoin(descriptor.clone(), self.hops());
-            self.neighbours().for_each(|link| cx.send(link.id(), walk.clone()));
+            for link in self.neighbours() {
+                cx.send(link.id(), walk.clone());
+            }
         }
         self.on_neighbour(cx, from, descriptor, Priority::High, None);
     }
@@ -183,14 +187,18 @@ impl HyParView {
         let sent: Vec<PeerId> = reply.iter().map(PeerDescriptor::id).collect();
         self.add_temporary_address(cx, &origin);
         cx.send(origin.id(), Message::ShuffleReply(reply));
-        descriptors.into_iter().for_each(|descriptor| self.insert_passive(cx, descriptor, false, &sent));
+        for descriptor in descriptors {
+            self.insert_passive(cx, descriptor, false, &sent);
+        }
     }
 
     /// Accepts one reply per shuffle, from any sender, since the last node of the walk is not known in advance.
     pub(crate) fn on_shuffle_reply(&mut self, cx: Cx<'_, '_>, descriptors: Vec<PeerDescriptor>) {
         let sent = std::mem::take(&mut self.shuffled);
         if !sent.is_empty() {
-            descriptors.into_iter().take(sent.len()).for_each(|descriptor| self.insert_passive(cx, descriptor, false, &sent));
+            for descriptor in descriptors.into_iter().take(sent.len()) {
+                self.insert_passive(cx, descriptor, false, &sent);
+            }
             self.refill(cx);
         }
     }

@@ -36,7 +36,9 @@ pub(crate) const UPDATE_OVERHEAD: usize = 1 + 16 + 2;
 
 fn put_list<T: Wire>(out: &mut Vec<u8>, list: &[T]) {
     put_varint(out, list.len() as u64);
-    list.iter().for_each(|element| element.encode(out));
+    for element in list.iter() {
+        element.encode(out);
+    }
 }
 
 fn take_list<T: Wire>(input: &mut Reader<'_>) -> Result<Vec<T>, Malformed> {

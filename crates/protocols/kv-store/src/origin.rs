@@ -135,7 +135,9 @@ impl Wire for Origin {
         put_varint(out, self.age);
         out.push(u8::from(self.filled) | (u8::from(self.whole) << 1));
         out.push(self.merged.len() as u8);
-        self.merged.iter().for_each(|id| out.extend_from_slice(&id.to_be_bytes()));
+        for id in self.merged.iter() {
+            out.extend_from_slice(&id.to_be_bytes());
+        }
     }
 
     fn decode(input: &mut Reader<'_>) -> Result<Origin, Malformed> {

@@ -109,7 +109,9 @@ impl History {
         match checkpoint {
             Some(checkpoint) if is_checkpoint_valid => {
                 self.log = EntryLog::with_checkpoint(self.config.limit, checkpoint);
-                folded_entries.iter().for_each(|entry| self.journal.on_folded(entry.id));
+                for entry in folded_entries.iter() {
+                    self.journal.on_folded(entry.id);
+                }
             }
             Some(_) => {
                 self.counters.damaged += 1;
@@ -261,7 +263,9 @@ impl History {
     fn sync_with_random_peer(&mut self, cx: &mut Context<'_, Self>) {
         let mut out = Vec::new();
         cx.pick(1, &|_| false, &mut out);
-        out.into_iter().for_each(|peer| self.start_session(cx, peer, true));
+        for peer in out {
+            self.start_session(cx, peer, true);
+        }
     }
 
     /// Sends the digest to one random peer. This is the only traffic while histories are equal.

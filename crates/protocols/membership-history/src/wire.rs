@@ -48,7 +48,9 @@ impl Wire for Message {
                     checkpoint.encode(out);
                 }
                 put_varint(out, turn.ranges.len() as u64);
-                turn.ranges.iter().for_each(|range| put_range(out, range));
+                for range in turn.ranges.iter() {
+                    put_range(out, range);
+                }
                 put_ids(out, &turn.want);
             }
             Message::Busy => out.push(BUSY),
@@ -105,7 +107,9 @@ fn put_range(out: &mut Vec<u8>, range: &Range) {
 
 fn put_ids(out: &mut Vec<u8>, ids: &[EntryId]) {
     put_varint(out, ids.len() as u64);
-    ids.iter().for_each(|id| id.encode(out));
+    for id in ids.iter() {
+        id.encode(out);
+    }
 }
 
 /// The number of ranges and ids that the turn being decoded may still contain.

@@ -330,7 +330,9 @@ impl<S: Set> Protocol for Mail<S> {
             Timer::Pace => self.pacing = false,
             Timer::Again => {
                 self.retransmit_credit = self.retransmit_credit.max(self.config.pace.burst as usize);
-                self.outgoing.iter_mut().for_each(|entry| entry.wait_ticks = entry.wait_ticks.saturating_sub(1));
+                for entry in self.outgoing.iter_mut() {
+                    entry.wait_ticks = entry.wait_ticks.saturating_sub(1);
+                }
                 if let Some(ack) = self.config.ack
                     && self.outgoing.iter().any(|entry| entry.wait_ticks > 0)
                 {

@@ -256,7 +256,9 @@ impl<S: Set> Tree<S> {
         match repair_hops.filter(|left| *left > 0) {
             Some(left) => {
                 let to = self.neighbours(cx, key.origin, from.peer);
-                to.into_iter().for_each(|to| self.enqueue(Transmission { to, key, seq, repair_hops: Some(left - 1) }));
+                for to in to {
+                    self.enqueue(Transmission { to, key, seq, repair_hops: Some(left - 1) });
+                }
                 self.burst(cx);
             }
             None if is_new && (repair_hops.is_none() || self.should_forward_repair(i, seq)) => {

@@ -253,7 +253,9 @@ impl<S: Set<Id: Hash>> Plumtree<S> {
             requests.entry(peer).or_default().push(entry);
         }
         for (peer, ids) in requests {
-            ids.chunks(Config::MAX_IDS).for_each(|ids| self.graft(cx, peer, ids.to_vec()));
+            for ids in ids.chunks(Config::MAX_IDS) {
+                self.graft(cx, peer, ids.to_vec());
+            }
         }
         self.set_graft_timer(cx);
     }

@@ -226,7 +226,9 @@ impl<S: Set> Rumor<S> {
             }
         } else {
             cx.pick(contacts, &skip, &mut many);
-            many.into_iter().for_each(|peer| out.push(peer));
+            for peer in many {
+                out.push(peer);
+            }
         }
         if out.is_empty()
             && let Some(peer) = linked.and_then(|hot| hot.lacking(cx.peers))
@@ -288,7 +290,9 @@ impl<S: Set> Rumor<S> {
                 }
             }
         }
-        removed.into_iter().for_each(|id| self.remove_hot(cx, id));
+        for id in removed {
+            self.remove_hot(cx, id);
+        }
     }
 
     fn on_rumor(&mut self, cx: Cx<'_, '_, S>, from: Origin, item: S::Item, hop: u8) {
@@ -420,7 +424,9 @@ impl<S: Set> Protocol for Rumor<S> {
 
     fn on_peer(&mut self, _: &mut Context<'_, Self>, peer: PeerId, change: Change) {
         if matches!(change, Change::Down | Change::Left) {
-            self.hot.iter_mut().for_each(|hot| hot.forget(peer));
+            for hot in self.hot.iter_mut() {
+                hot.forget(peer);
+            }
         }
     }
 

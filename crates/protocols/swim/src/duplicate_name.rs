@@ -54,7 +54,9 @@ impl Swim {
         if let Some(member) = members.get(peer).filter(|_| sender.switches >= MIN_SWITCHES) {
             sender.switches = 0;
             cx.report(peer, "identity check", "two running nodes use this name");
-            [sender.current, sender.previous].into_iter().for_each(|path| cx.reply(path, Message::Update(member.alive())));
+            for path in [sender.current, sender.previous] {
+                cx.reply(path, Message::Update(member.alive()));
+            }
         }
     }
 

@@ -159,11 +159,11 @@ impl Swim {
         let leaving = self.is_leaving();
         let join = &mut self.active.join;
         let mut group: Vec<PeerId> = Vec::new();
-        contacts.iter().for_each(|contact| {
+        for contact in contacts.iter() {
             if !group.contains(contact) {
                 group.push(*contact)
             }
-        });
+        }
         if group.is_empty() {
             return;
         }
@@ -217,7 +217,9 @@ impl Swim {
     /// Cancels an automatic round that has no open connection yet, so that newer contacts can be tried instead.
     fn cancel_automatic_round(&mut self, cx: &mut Context<'_, Self>) {
         if let Some(round) = self.active.join.round.take_if(|round| !round.explicit && round.active_stream.is_none()) {
-            round.attempts.iter().for_each(|attempt| cx.close(attempt.stream));
+            for attempt in round.attempts.iter() {
+                cx.close(attempt.stream);
+            }
         }
     }
 
@@ -468,7 +470,9 @@ impl Swim {
     /// Ends the current round and closes its pending connections.
     fn cancel_round(&mut self, cx: &mut Context<'_, Self>) {
         if let Some(round) = self.active.join.round.take() {
-            round.attempts.iter().for_each(|attempt| cx.close(attempt.stream));
+            for attempt in round.attempts.iter() {
+                cx.close(attempt.stream);
+            }
         }
         cx.cancel(Timer::Join);
     }

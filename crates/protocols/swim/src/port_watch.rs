@@ -152,7 +152,9 @@ impl Swim {
 
     fn ping_on_all_paths(&mut self, cx: &mut Context<'_, Self>) {
         let State::Refused(Confirmation { peer, seq, ref pending, .. }) = self.active.port_watch.state else { return };
-        pending.iter().for_each(|helper| cx.send(*helper, Message::PingReq { seq, target: peer }));
+        for helper in pending.iter() {
+            cx.send(*helper, Message::PingReq { seq, target: peer });
+        }
         self.send_ping(cx, peer, seq);
     }
 

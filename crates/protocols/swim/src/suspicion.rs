@@ -109,7 +109,9 @@ impl Suspicions {
 
     /// Maps the elapsed time of each suspicion through `elapsed`.
     pub(crate) fn rescale(&mut self, now: Time, elapsed: impl Fn(Duration) -> Duration) {
-        self.by_peer.values_mut().for_each(|s| s.since = now - elapsed(now.since(s.since)));
+        for s in self.by_peer.values_mut() {
+            s.since = now - elapsed(now.since(s.since));
+        }
     }
 }
 

@@ -319,7 +319,11 @@ impl Swim {
         let log = &mut self.active.suspicions.log;
         log.open(me, incarnation, cx.now, from.peer, health);
         match update {
-            Update::Suspect { accusers, .. } => accusers.iter().for_each(|by| log.accused(me, *by, cx.now)),
+            Update::Suspect { accusers, .. } => {
+                for by in accusers.iter() {
+                    log.accused(me, *by, cx.now);
+                }
+            }
             Update::Dead { by, .. } => log.accused(me, *by, cx.now),
             Update::Alive { .. } | Update::Left { .. } => {}
         }

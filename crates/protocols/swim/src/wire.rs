@@ -69,12 +69,16 @@ impl Wire for Message {
             }
             Message::Sums { depth, sums } => {
                 out.extend_from_slice(&[SUMS, *depth]);
-                sums.iter().for_each(|sum| out.extend_from_slice(&sum.to_be_bytes()));
+                for sum in sums.iter() {
+                    out.extend_from_slice(&sum.to_be_bytes());
+                }
             }
             Message::Buckets { depth, buckets, fingerprints } => {
                 out.extend_from_slice(&[BUCKETS, *depth]);
                 put_varint(out, buckets.len() as u64);
-                buckets.iter().for_each(|b| put_varint(out, u64::from(*b)));
+                for b in buckets.iter() {
+                    put_varint(out, u64::from(*b));
+                }
                 put_words(out, fingerprints);
             }
         }
@@ -144,7 +148,9 @@ impl Wire for Update {
                 put_tagged(out, SUSPECT, *incarnation);
                 put_id(out, *peer);
                 out.push(accusers.len() as u8);
-                accusers.iter().for_each(|a| put_id(out, *a));
+                for a in accusers.iter() {
+                    put_id(out, *a);
+                }
             }
             Update::Dead { peer, incarnation, by } => {
                 put_tagged(out, DEAD, *incarnation);
@@ -196,7 +202,9 @@ fn put_id(out: &mut Vec<u8>, peer: PeerId) {
 
 fn put_words(out: &mut Vec<u8>, words: &[u32]) {
     put_varint(out, words.len() as u64);
-    words.iter().for_each(|w| out.extend_from_slice(&w.to_be_bytes()));
+    for w in words.iter() {
+        out.extend_from_slice(&w.to_be_bytes());
+    }
 }
 
 fn read_seq(input: &mut Reader<'_>) -> Result<u32, Malformed> {

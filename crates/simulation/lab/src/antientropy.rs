@@ -67,7 +67,9 @@ pub fn nodes(config: &Config, n: u32, items: u64, seed: u64) -> Result<Cycles<No
     let config = Arc::new(Config { every: CYCLE, ..config.clone() });
     let node = |i: u32| {
         let mut database = Items::new(PeerId(u64::from(i) + 1), Retention::default());
-        (0..items).for_each(|i| assert!(database.insert(item(i, i + 1))));
+        for i in 0..items {
+            assert!(database.insert(item(i, i + 1)));
+        }
         AntiEntropy::new(Arc::clone(&config), database).expect("config was validated")
     };
     Ok(Cycles::new(seed, Complete(n), node))

@@ -92,8 +92,12 @@ pub fn agents(n: u32, seed: u64, links: Links) -> World<Full> {
 /// Returns the time until every node has all members in its view (with partial membership, at least one neighbour), or `None`
 /// if `timeout` expires first.
 pub fn form(world: &mut World<Full>, n: u32, timeout: Duration) -> Option<Duration> {
-    (0..n).for_each(|i| world.start(i));
-    (1..n).for_each(|i| join(world, i, &[0]));
+    for i in 0..n {
+        world.start(i);
+    }
+    for i in 1..n {
+        join(world, i, &[0]);
+    }
     let has_joined = |full: &Full| if full.swim().is_partial() { !full.swim().is_empty() } else { full.swim().len() == n - 1 };
     world.run_until(timeout, |world| (0..n).all(|i| has_joined(world.protocol(i))))
 }

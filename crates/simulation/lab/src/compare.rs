@@ -159,7 +159,9 @@ fn form(world: &mut World<Full>, seed: u64) -> Option<()> {
         world.start(i);
         world.run(rng.between(Duration::ZERO, Duration::from_secs(2) / n));
     }
-    (1..n).for_each(|i| join(world, i, &[0]));
+    for i in 1..n {
+        join(world, i, &[0]);
+    }
     world.run_until(TIMEOUT, |w| (0..n).all(|i| w.protocol(i).swim().len() == n - 1))?;
     world.run(WARM_UP);
     world.take_events();
@@ -195,7 +197,9 @@ pub fn run(options: Options) -> Option<Compared> {
     comparison.run_for(IDLE_TIME);
     let both = rate(&comparison.world, before);
     let crash = comparison.world.now();
-    (comparison.survivors()..nodes).for_each(|i| comparison.world.kill(i));
+    for i in comparison.survivors()..nodes {
+        comparison.world.kill(i);
+    }
     comparison.crashed = true;
     comparison.run_for(TIMEOUT);
     let row = |detections: &Detections, bytes| detections.row(comparison.survivors(), crash, bytes);

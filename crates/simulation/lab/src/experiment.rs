@@ -173,7 +173,9 @@ fn watch<S: Subject>(
         cycles.tap(move |from, to, _| links.count(from, to));
     }
     let mut population = Population::new(experiment);
-    population.departed().for_each(|slot| cycles.set_up(slot, false));
+    for slot in population.departed() {
+        cycles.set_up(slot, false);
+    }
     if let Some(crash) = origin_crash {
         cycles.arm(crash.fault(S::is_send));
     }
@@ -199,7 +201,9 @@ fn watch<S: Subject>(
         informed = now_informed;
         let crashed = population.crashed(cycle);
         let replaced = population.apply_churn(cycle);
-        crashed.iter().for_each(|node| cycles.set_up(*node, false));
+        for node in crashed.iter() {
+            cycles.set_up(*node, false);
+        }
         for (leaves, joins) in &replaced {
             cycles.set_up(*leaves, false);
             totals.add(subject, &cycles.replace(*joins, node(*joins)));
@@ -217,7 +221,9 @@ fn watch<S: Subject>(
             break;
         }
     }
-    cycles.protocols().for_each(|protocol| totals.add(subject, protocol));
+    for protocol in cycles.protocols() {
+        totals.add(subject, protocol);
+    }
     let MessageStats { delivered, wasted, bytes, .. } = cycles.stats();
     if let Some((crash, fault)) = origin_crash.zip(cycles.mid_send()) {
         totals.discard(fault.suppressed());

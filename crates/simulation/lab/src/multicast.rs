@@ -166,7 +166,9 @@ impl<P: Node> Cluster<P> {
     /// Removes the nodes in `down` from the membership and notifies all other nodes.
     fn declare_down(&mut self, down: &[u32]) {
         let ids: Vec<_> = down.iter().map(|i| PeerId(u64::from(*i) + 1)).collect();
-        ids.iter().for_each(|id| self.solo.overlay().remove(*id));
+        for id in ids.iter() {
+            self.solo.overlay().remove(*id);
+        }
         let nodes = self.solo.protocols().count() as u32;
         for i in (0..nodes).filter(|i| !down.contains(i)) {
             for id in &ids {

@@ -324,6 +324,8 @@ pub fn largest_component(up: &[u32], neighbours: impl Fn(u32) -> Vec<u32>) -> u3
         }
     }
     let mut sizes: BTreeMap<u32, u32> = BTreeMap::new();
-    up.iter().for_each(|i| *sizes.entry(find(&mut parent, *i)).or_default() += 1);
+    for i in up.iter() {
+        *sizes.entry(find(&mut parent, *i)).or_default() += 1;
+    }
     sizes.into_values().max().unwrap_or(0)
 }

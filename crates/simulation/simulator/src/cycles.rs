@@ -351,7 +351,9 @@ impl<P: Protocol, O: Overlay> Cycles<P, O> {
             }
         }
         self.wave = delivering;
-        due.into_iter().for_each(|due| self.deliver_step(due));
+        for due in due {
+            self.deliver_step(due);
+        }
         over
     }
 
@@ -409,7 +411,9 @@ impl<P: Protocol, O: Overlay> Cycles<P, O> {
             let mut sink = FillSink(&mut effects);
             let mut cx = Context::new(now, wall, rng, &view, &mut sink);
             protocol.fill(&mut cx, Outlet::Stream(stream), &mut Room::new(&mut room));
-            room.0.into_iter().for_each(|message| effects.streams.send_message(i, stream, message));
+            for message in room.0 {
+                effects.streams.send_message(i, stream, message);
+            }
         }
         if let Some(mid_send) = self.mid_send.as_mut().filter(|mid_send| mid_send.node == i) {
             let kept = mid_send.let_through(self.outbox[before..].iter().map(|sent| from_ref(&sent.message)));

@@ -194,7 +194,9 @@ impl<P: Protocol, O: Overlay> Solo<P, O> {
     pub fn set_links(&mut self, links: Links) {
         assert_eq!(links.floor_us, self.common.model.floor_us, "the minimum latency cannot change");
         let model = LinkModel::new(links);
-        self.shards.iter_mut().for_each(|shard| shard.set_stateful_links(model.is_stateful()));
+        for shard in self.shards.iter_mut() {
+            shard.set_stateful_links(model.is_stateful());
+        }
         self.common.model = model;
     }
 
@@ -267,7 +269,9 @@ impl<P: Protocol, O: Overlay> Solo<P, O> {
     where
         P::Message: Wire,
     {
-        self.shards.iter_mut().for_each(|shard| shard.meter = Some(Meter::new()));
+        for shard in self.shards.iter_mut() {
+            shard.meter = Some(Meter::new());
+        }
     }
 
     /// Returns the traffic sent since [`measure_bytes`](Solo::measure_bytes) was called.
@@ -286,7 +290,9 @@ impl<P: Protocol, O: Overlay> Solo<P, O> {
     /// Calls `listener` with the time, the node and the event for every protocol event from now on.
     pub fn listen(&mut self, listener: impl FnMut(Time, u32, P::Event) + 'static) {
         self.listener = Some(Box::new(listener));
-        self.shards.iter_mut().for_each(|shard| shard.emitted = Some(Vec::new()));
+        for shard in self.shards.iter_mut() {
+            shard.emitted = Some(Vec::new());
+        }
     }
 
     /// Runs a command on node `i` and returns its result.
@@ -368,7 +374,9 @@ impl<P: Protocol, O: Overlay> Solo<P, O> {
     fn flush_events(&mut self) {
         let Some(listener) = &mut self.listener else { return };
         let emitted = self.shards.iter_mut().flat_map(|shard| shard.emitted.iter_mut().flat_map(|emitted| emitted.drain(..)));
-        emitted.for_each(|(at, i, event)| listener(at, i, event));
+        for (at, i, event) in emitted {
+            listener(at, i, event);
+        }
     }
 
     /// Moves packets between shards.

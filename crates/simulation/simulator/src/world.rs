@@ -144,9 +144,9 @@ where
             now: 0,
         };
         let mut world = World { seed, hosts: Vec::new(), shared, make: Box::new(make), bucket: Vec::new(), reversed: false };
-        (0..n).for_each(|_| {
+        for _ in 0..n {
             world.add();
-        });
+        }
         world
     }
 

@@ -53,7 +53,9 @@ impl Trigger {
         set("SERF_EVENT", self.kind);
         set("SERF_SELF_NAME", node);
         set("SERF_SELF_ROLE", role(tags));
-        tags.0.iter().for_each(|(key, value)| set(&tag_variable(key), value));
+        for (key, value) in tags.0.iter() {
+            set(&tag_variable(key), value);
+        }
         if let Some((name, ltime)) = &self.named {
             let is_query = self.kind == "query";
             set(if is_query { "SERF_QUERY_NAME" } else { "SERF_USER_EVENT" }, name);

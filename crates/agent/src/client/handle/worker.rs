@@ -233,7 +233,9 @@ impl Worker {
         for event in MemberEvent::ALL {
             let members = self.cursor.state.members.differences(snapshot, event);
             if !members.is_empty() {
-                members.iter().for_each(|entry| self.cursor.state.members.apply(event, entry));
+                for entry in members.iter() {
+                    self.cursor.state.members.apply(event, entry);
+                }
                 self.on_members_changed(event, &members).await?;
             }
         }

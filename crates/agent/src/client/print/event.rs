@@ -46,7 +46,9 @@ pub(super) fn recent(events: &[RecentEvent]) {
 }
 
 pub(super) fn tree(tree: &Tree) {
-    lines(tree).iter().for_each(|line| println!("{line}"));
+    for line in lines(tree).iter() {
+        println!("{line}");
+    }
 }
 
 /// Nodes, grouped by the name of the node from which they received the event.

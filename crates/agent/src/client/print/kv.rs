@@ -75,7 +75,9 @@ pub(in crate::client) fn written(reply: &Written) {
 }
 
 pub(in crate::client) fn deleted(keys: &[String], reply: &Written) {
-    keys.iter().for_each(|key| println!("deleted {}, tombstone stored {}", sanitize(key), storage_summary(reply)));
+    for key in keys.iter() {
+        println!("deleted {}, tombstone stored {}", sanitize(key), storage_summary(reply));
+    }
 }
 
 pub(in crate::client) fn merged(Merged { with }: &Merged) {

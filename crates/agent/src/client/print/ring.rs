@@ -8,7 +8,9 @@ use serde_json::Value;
 pub(super) fn text(command: &RingCommand, body: &Value) -> Result<(), Failure> {
     match command {
         RingCommand::Lookup { .. } => {
-            decode::<Owners>(body)?.owners.iter().for_each(|owner| println!("{}", sanitize(&owner.name)))
+            for owner in decode::<Owners>(body)?.owners.iter() {
+                println!("{}", sanitize(&owner.name));
+            }
         }
         RingCommand::Owners { .. } => {
             let row = |owner: &Owner| [sanitize(&owner.name), first(&owner.addresses).into(), plain(&owner.zone)];

@@ -47,7 +47,9 @@ fn removed(removed: &Removed) {
 
 fn endpoint(Endpoint { node, alive, generation, version, values }: &Endpoint) {
     println!("{} {generation}:{version}{}", sanitize(node), if *alive { "" } else { " unreachable" });
-    values.iter().for_each(|value| println!("  {}:{}", assignment(value), value.version));
+    for value in values.iter() {
+        println!("  {}:{}", assignment(value), value.version);
+    }
 }
 
 /// Prints each node's phi, and its status according to each failure detector.

@@ -4,7 +4,9 @@ use super::{or_empty, sanitize, seconds, timestamp};
 use bruit_api::failure_detection::{Explanation, Outcome, ProbeAction, ProbeStep, Suspicion};
 
 pub(super) fn text(why: &Explanation) {
-    lines(why).iter().for_each(|line| println!("{line}"));
+    for line in lines(why).iter() {
+        println!("{line}");
+    }
 }
 
 fn lines(why: &Explanation) -> Vec<String> {

@@ -138,7 +138,9 @@ impl Operation {
     pub(super) fn add_to(self, paths: &mut Value, generators: &mut Generators) {
         let operation = &mut paths[self.path][self.method];
         assert!(operation.is_null(), "{} {} is described twice", self.method, self.path);
-        self.steps.into_iter().for_each(|step| step(operation, generators));
+        for step in self.steps {
+            step(operation, generators);
+        }
         let remedy = "add `.scope(\"read\")` or another scope to its operation";
         assert!(operation["security"].is_array(), "{} {} declares no scope: {remedy}", self.method, self.path);
     }

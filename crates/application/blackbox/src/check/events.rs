@@ -36,7 +36,9 @@ pub(super) fn check(history: &History, timeline: &Timeline<'_>, verdict: &mut Ve
     let checker = Checker::new(history, timeline);
     checker.check_deliveries(verdict);
     checker.check_fifo(&sent::by_serial(history, timeline), verdict);
-    history.nodes.iter().for_each(|node| checker.check_order(node, verdict));
+    for node in history.nodes.iter() {
+        checker.check_order(node, verdict);
+    }
     for (entry, event) in events(history) {
         let Event::Snapshot(accounts) = event else { continue };
         for account in accounts {

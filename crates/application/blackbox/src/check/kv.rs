@@ -68,7 +68,9 @@ pub(super) fn check(history: &History, timeline: &Timeline<'_>, verdict: &mut Ve
             Event::Watch(..) => {}
         }
     }
-    checker.updates.iter().for_each(|(key, updates)| checker.check_order(key, updates, verdict));
+    for (key, updates) in checker.updates.iter() {
+        checker.check_order(key, updates, verdict);
+    }
 }
 
 impl<'a> Checker<'a> {
@@ -101,7 +103,9 @@ impl<'a> Checker<'a> {
                 });
             }
         }
-        updates.values_mut().for_each(|updates| updates.sort_by_key(|update| Reverse(update.version)));
+        for updates in updates.values_mut() {
+            updates.sort_by_key(|update| Reverse(update.version));
+        }
         let stepped = |(_, event): (_, &ClusterEvent)| match event {
             ClusterEvent::Fault(Fault::StepClock { node, .. }) => Some(*node),
             _ => None,

@@ -385,7 +385,9 @@ impl Script<'_> {
     }
 
     fn each(&mut self, nodes: NodeSet, fault: fn(Node) -> Fault) {
-        nodes.iter().for_each(|node| self.inject(fault(node)));
+        for node in nodes.iter() {
+            self.inject(fault(node));
+        }
     }
 
     fn wait(&mut self, milliseconds: Range<u64>) {

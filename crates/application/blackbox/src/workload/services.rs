@@ -28,7 +28,9 @@ impl Workload for ServicesWorkload {
     }
 
     fn prepare(&self, cx: &Context) {
-        cx.layout.nodes.iter().for_each(|node| register_fixed(cx, node));
+        for node in cx.layout.nodes.iter() {
+            register_fixed(cx, node);
+        }
     }
 
     fn operate(&self, cx: &Context, node: Node, rng: &mut Rng) {

@@ -20,7 +20,9 @@ impl Fault {
         let place = match &mut self.at {
             Location::Argument(text) | Location::File(text) | Location::Span { text, .. } => text,
         };
-        [place, &mut self.message].into_iter().chain(&mut self.help).for_each(|text| *text = redact(text));
+        for text in [place, &mut self.message].into_iter().chain(&mut self.help) {
+            *text = redact(text);
+        }
         self
     }
 }

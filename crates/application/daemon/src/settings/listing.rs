@@ -76,11 +76,15 @@ pub fn to_toml(listed: &Value, origin: bool) -> String {
     let tags = entries(&listed["tags"]);
     if !tags.is_empty() {
         text += "\n[tags]\n";
-        tags.iter().for_each(|(name, entry)| text += &line(&quoted(name), entry, origin));
+        for (name, entry) in tags.iter() {
+            text += &line(&quoted(name), entry, origin);
+        }
     }
     let mut tables: Vec<&str> = scalars().filter_map(table).collect();
     tables.dedup();
-    tables.into_iter().for_each(|table| text += &format!("\n[{table}]\n{}", keys(Some(table))));
+    for table in tables {
+        text += &format!("\n[{table}]\n{}", keys(Some(table)));
+    }
     for (key, tables) in table_settings() {
         for (name, entry) in entries(key.name.split('.').fold(listed, |listed, part| &listed[part])) {
             let comment = if origin { format!(" # {}", origin_of(&entry)) } else { String::new() };

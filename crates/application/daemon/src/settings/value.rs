@@ -32,7 +32,9 @@ pub(crate) fn decode_tag(text: &str) -> Option<(&str, &str)> {
 /// Parses one of the keywords in `choices`.
 pub(crate) fn choice<T: Copy>(texts: &mut [String], choices: &[(&'static str, T)]) -> Result<T, Invalid> {
     let found = word(first_text(texts), choices)?;
-    texts.iter_mut().take(1).for_each(|text| *text = found.0.into());
+    for text in texts.iter_mut().take(1) {
+        *text = found.0.into();
+    }
     Ok(found.1)
 }
 
@@ -52,7 +54,9 @@ pub(crate) fn word<T: Copy>(text: &str, choices: &[(&'static str, T)]) -> Result
 pub(crate) fn number<T: FromStr>(texts: &mut [String], expected: &str) -> Result<T, Invalid> {
     let plain = normalize_number(first_text(texts));
     let number = plain.parse().map_err(|_| invalid(format!("`{}` is not {expected}", first_text(texts))))?;
-    texts.iter_mut().take(1).for_each(|text| *text = plain.clone());
+    for text in texts.iter_mut().take(1) {
+        *text = plain.clone();
+    }
     Ok(number)
 }
 
@@ -81,7 +85,9 @@ pub(crate) fn parse_duration(texts: &mut [String]) -> Result<Duration, Invalid> 
             }
         },
     };
-    texts.iter_mut().take(1).for_each(|input| *input = text.clone());
+    for input in texts.iter_mut().take(1) {
+        *input = text.clone();
+    }
     Ok(duration)
 }
 

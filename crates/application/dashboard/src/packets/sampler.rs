@@ -109,7 +109,9 @@ impl Sampler {
             self.counts.1 += tap.skipped.saturating_sub(before.skipped);
             self.taps.insert(name.clone(), tap);
             if publish {
-                packets.iter().for_each(|(packet, peer, at_ms)| self.publish_packet(&name, packet, peer, *at_ms));
+                for (packet, peer, at_ms) in packets.iter() {
+                    self.publish_packet(&name, packet, peer, *at_ms);
+                }
             }
         }
     }

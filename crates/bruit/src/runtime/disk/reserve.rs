@@ -41,7 +41,9 @@ impl Reserve {
         for at in (before..size).step_by(CHUNK_SIZE) {
             // Zeros would take no space on a file system that compresses.
             let mut filler = vec![0; CHUNK_SIZE];
-            filler.as_chunks_mut().0.iter_mut().zip(at as u64..).for_each(|(word, n)| *word = mix(n).to_le_bytes());
+            for (word, n) in filler.as_chunks_mut().0.iter_mut().zip(at as u64..) {
+                *word = mix(n).to_le_bytes();
+            }
             file.write_all(&filler[..CHUNK_SIZE.min(size - at)]).inspect_err(|_| _ = file.set_len(before as u64))?;
         }
         self.size = Some(size);

@@ -146,7 +146,9 @@ impl<M> Sink<M> for Measure<'_> {
     }
 
     fn supersede(&self, index: &mut Index) {
-        self.pending.iter().flatten().for_each(|(key, _)| index.supersede(key));
+        for (key, _) in self.pending.iter().flatten() {
+            index.supersede(key);
+        }
     }
 }
 

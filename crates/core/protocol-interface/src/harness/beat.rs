@@ -39,6 +39,8 @@ impl Protocol for Beat {
         cx.set((), Duration::from_secs(1));
         let mut out = Vec::new();
         cx.pick(1, &|_| false, &mut out);
-        out.into_iter().filter(|_| !self.off).for_each(|peer| cx.send(peer, Pulse::Ping));
+        for peer in out.into_iter().filter(|_| !self.off) {
+            cx.send(peer, Pulse::Ping);
+        }
     }
 }

@@ -136,7 +136,9 @@ pub(crate) mod path {
             for c in text.chars() {
                 if c == '%' || c == slash || c.is_control() {
                     let mut bytes = [0; 4];
-                    c.encode_utf8(&mut bytes).bytes().for_each(|byte| _ = write!(path, "%{byte:02X}"));
+                    for byte in c.encode_utf8(&mut bytes).bytes() {
+                        _ = write!(path, "%{byte:02X}");
+                    }
                 } else {
                     path.push(c);
                 }

@@ -75,7 +75,9 @@ impl Table {
 
     /// Recomputes the visible value of each shared key of a dropped endpoint.
     pub(super) fn update_visible_keys(&mut self, gone: &Endpoint) {
-        gone.values().for_each(|(key, _)| self.update_visible(key));
+        for (key, _) in gone.values() {
+            self.update_visible(key);
+        }
     }
 
     /// Recomputes the visible value of a shared key from all endpoints and the store.
@@ -124,7 +126,9 @@ impl Table {
     /// Drops the cached store values that other nodes wrote in a namespace. Returns their writers.
     pub(crate) fn forget_cached(&mut self, me: PeerId, namespace: &str) -> BTreeSet<PeerId> {
         let gone = self.store_cache.forget(me, namespace);
-        gone.iter().for_each(|(key, _)| self.update_visible(key));
+        for (key, _) in gone.iter() {
+            self.update_visible(key);
+        }
         gone.into_iter().map(|(_, writer)| writer).collect()
     }
 

@@ -77,7 +77,9 @@ impl<S: Spread> State<S> {
             && let Some(link) = peer.and_then(|peer| self.tree.links.get_mut(&peer))
             && link.admit_repair(to_send)
         {
-            to_send.drain(..).for_each(|(node, above)| link.enqueue(node, above));
+            for (node, above) in to_send.drain(..) {
+                link.enqueue(node, above);
+            }
             self.flush_soon(cx);
         }
     }

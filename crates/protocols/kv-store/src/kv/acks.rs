@@ -213,7 +213,9 @@ impl Acks {
     }
 
     pub(super) fn on_ack(&mut self, peer: PeerId, id: u32, disk: bool) {
-        self.writes.iter_mut().for_each(|write| write.on_ack(peer, id, disk));
+        for write in self.writes.iter_mut() {
+            write.on_ack(peer, id, disk);
+        }
     }
 
     pub(super) fn on_request(&mut self, now: Time, peer: PeerId, id: u32, versions: Vec<KeyVersion>) {

@@ -184,7 +184,9 @@ impl Kv {
                 // The peer is no longer in the tree, so the updates go to the rest of its segment.
                 Pending::Outbound(Message::Tell(root, last, items)) => {
                     if let Some(segment) = Segment::between(peer.0.wrapping_sub(root.0), last.0.wrapping_sub(root.0)) {
-                        items.iter().for_each(|item| _ = self.publish(cx, root, segment, item.version()));
+                        for item in items.iter() {
+                            _ = self.publish(cx, root, segment, item.version());
+                        }
                     }
                 }
                 Pending::Outbound(_) => {}
@@ -241,7 +243,9 @@ impl Kv {
             // A new neighbour may have been cut off from this node, with other data.
             self.repair.resume_full_rate();
         }
-        new.into_iter().chain(random).for_each(|peer| self.request_handshake(cx.now, peer));
+        for peer in new.into_iter().chain(random) {
+            self.request_handshake(cx.now, peer);
+        }
     }
 
     fn contact_all(&mut self, cx: Cx<'_, '_>) {
@@ -251,6 +255,8 @@ impl Kv {
             self.contacts.schedule_review(cx.now);
         }
         self.repair.resume_full_rate();
-        new.into_iter().for_each(|peer| self.send_handshake(cx, peer));
+        for peer in new {
+            self.send_handshake(cx, peer);
+        }
     }
 }

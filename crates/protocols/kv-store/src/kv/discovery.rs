@@ -468,7 +468,9 @@ impl Kv {
         let witnesses: Vec<PeerId> =
             self.replicas.having(|role| role == offered).filter(|peer| self.is_optional(cx, *peer)).collect();
         self.set_origin(cx.now, offer);
-        witnesses.into_iter().for_each(|peer| self.set_role(cx, peer, role));
+        for peer in witnesses {
+            self.set_role(cx, peer, role);
+        }
     }
 
     /// Sends this node's origin to its contacts if it has changed during the turn.

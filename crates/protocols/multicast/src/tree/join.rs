@@ -95,7 +95,9 @@ impl<S: Set> Tree<S> {
             self.resume(cx, peer);
         }
         if changed {
-            self.joined.children.clone().into_iter().for_each(|child| self.welcome(cx, child));
+            for child in self.joined.children.clone() {
+                self.welcome(cx, child);
+            }
         }
     }
 

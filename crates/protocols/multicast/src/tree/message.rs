@@ -88,7 +88,9 @@ impl<Item: Wire> Wire for Message<Item> {
             Message::Join => out.push(JOIN),
             Message::Welcome(path) => {
                 out.extend([WELCOME, path.len() as u8]);
-                path.iter().for_each(|peer| out.extend(peer.0.to_be_bytes()));
+                for peer in path.iter() {
+                    out.extend(peer.0.to_be_bytes());
+                }
             }
             Message::Full(peer) => {
                 out.push(FULL);

@@ -109,10 +109,14 @@ impl<S: Set> Tree<S> {
     pub(super) fn on_delay(&mut self, cx: Cx<'_, '_, S>) {
         let now = cx.now;
         let requests: Vec<_> = self.naks.requests.iter().filter(|(_, ask)| ask.due <= now).map(|x| *x.0).collect();
-        requests.into_iter().for_each(|name| self.ask(cx, name));
+        for name in requests {
+            self.ask(cx, name);
+        }
         let due = |answer: &PendingRepair| matches!(answer, PendingRepair::Due(due) if *due <= now);
         let repairs: Vec<_> = self.naks.repairs.iter().filter(|(_, answer)| due(answer)).map(|x| *x.0).collect();
-        repairs.into_iter().for_each(|name| self.repair(cx, name));
+        for name in repairs {
+            self.repair(cx, name);
+        }
         self.send_session(cx);
         self.set_delay_timer(cx);
     }
@@ -230,7 +234,9 @@ impl<S: Set> Tree<S> {
     pub(super) fn announce_for_origin(&mut self, cx: Cx<'_, '_, S>, origin: PeerId) {
         if matches!(self.config.repair, Repair::Nak { .. }) {
             let streams = (0..self.streams.len()).filter(|i| self.streams[*i].key.origin == origin).collect::<Vec<_>>();
-            streams.into_iter().for_each(|i| self.announce(cx, i, None));
+            for i in streams {
+                self.announce(cx, i, None);
+            }
         }
     }
 

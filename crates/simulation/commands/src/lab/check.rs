@@ -86,7 +86,9 @@ fn print_report(options: &CheckOptions, report: &Report, format: Format) -> Resu
         ),
     }
     if format == Format::Text {
-        report.missed().iter().for_each(|mark| println!("not covered by any case: {mark}"));
+        for mark in report.missed().iter() {
+            println!("not covered by any case: {mark}");
+        }
     }
     Ok(())
 }

@@ -132,8 +132,12 @@ pub(crate) fn compare(setups: &[Setup], environment: &Environment, links: bool, 
     if format == Format::Text {
         print_topologies(&topologies, width);
         let caveats = runs.iter().zip(&names).filter_map(|(run, name)| Some((name, run.runnable.caveat(&run.experiment)?)));
-        caveats.for_each(|(name, caveat)| println!("{name}: {caveat}"));
-        cut_off.iter().for_each(|(name, note)| println!("{name}: {note}"));
+        for (name, caveat) in caveats {
+            println!("{name}: {caveat}");
+        }
+        for (name, note) in cut_off.iter() {
+            println!("{name}: {note}");
+        }
         if compares_methods_on_single_item(&runs) {
             println!("these nodes store only the new item: add items=1000 to each anti-entropy to see what checksums save");
         }

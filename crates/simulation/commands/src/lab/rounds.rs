@@ -36,7 +36,9 @@ fn picks(seen: &RoundRecord, nodes: u32) -> String {
         return pairs.join(" ");
     }
     let mut times = vec![0; nodes as usize];
-    seen.picks.iter().for_each(|(_, to)| times[*to as usize] += 1);
+    for (_, to) in seen.picks.iter() {
+        times[*to as usize] += 1;
+    }
     let picked = times.iter().filter(|times| **times > 0).count();
     format!("{picked} nodes were contacted, at most {} times each", times.iter().max().copied().unwrap_or(0))
 }

@@ -63,7 +63,9 @@ pub const RECENT_WINDOW: Duration = Duration::from_millis(NOW_MS - OLD_END_MS);
 /// Builds the database of common items that both nodes start from, with keys of `8 + PADDING` bytes.
 pub fn common<const PADDING: usize>(items: u64) -> Database<Name<PADDING>, EmptyValue> {
     let mut database = Database::new(PeerId(1), Retention { sketch: true, ..Retention::default() });
-    (0..items).for_each(|i| assert!(database.insert(item(i, timestamp(items, i)))));
+    for i in 0..items {
+        assert!(database.insert(item(i, timestamp(items, i))));
+    }
     database
 }
 
@@ -103,7 +105,9 @@ pub fn reconcile<const PADDING: usize>(config: &Config, common: &Database<Name<P
     let mut sides = sides.into_iter();
     let make = |_| AntiEntropy::new(Arc::clone(&config), sides.next().expect("one database per node")).expect("valid config");
     let mut cycles = Cycles::new(setup.seed, Complete(2), make);
-    (0..CYCLES).for_each(|_| cycles.step());
+    for _ in 0..CYCLES {
+        cycles.step();
+    }
     cycles.measure_bytes_with(if setup.count_items { Message::size } else { discovery_size });
     cycles.command(0, |node, cx| node.begin(cx, PeerId(2)));
     cycles.step();

@@ -54,7 +54,9 @@ pub fn run(config: &Config, setup: Setup) -> Result<Metrics, Invalid> {
     }
     let last = cycles.cycle();
     let spread = cycles.stats();
-    (0..setup.after).for_each(|_| cycles.step());
+    for _ in 0..setup.after {
+        cycles.step();
+    }
     let idle = f64::from(setup.after.max(1)) * n;
     Ok(Metrics {
         residue: 1.0 - f64::from(holders(&cycles, new)) / n,

@@ -82,7 +82,9 @@ fn churn<P: Protocol, O: Overlay>(cycles: &mut Cycles<P, O>, setup: Setup) -> Ve
     let mut rng = Rng::seeded(setup.seed);
     // The first node is the origin and never departs.
     let mut up: Vec<bool> = (0..setup.nodes).map(|i| i == 0 || !rng.chance(setup.gone_ppm)).collect();
-    (0..setup.nodes).for_each(|i| cycles.set_up(i, up[i as usize]));
+    for i in 0..setup.nodes {
+        cycles.set_up(i, up[i as usize]);
+    }
     for _ in 0..setup.cycles {
         cycles.step();
         for i in (1..setup.nodes).filter(|_| rng.chance(setup.churn_ppm)).collect::<Vec<_>>() {

@@ -91,7 +91,9 @@ pub(super) const SUM: Claim = Claim {
             let mut nodes = Cycles::new(effort.seed(), Complete(n), node);
             nodes.sequential();
             // After 40 cycles the variance is below 10^-20 of its initial value.
-            (0..40).for_each(|_| nodes.step());
+            for _ in 0..40 {
+                nodes.step();
+            }
             nodes.protocols().map(Averaging::estimate).collect::<Vec<f64>>()
         };
         let ones = averages(|i| f64::from(u8::from(i == 0)));

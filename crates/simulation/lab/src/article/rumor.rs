@@ -71,7 +71,9 @@ pub(super) const ENDS: Claim = Claim {
         epidemic.finish();
         let cycles = epidemic.cycles();
         let before = cycles.delivered();
-        (0..100).for_each(|_| cycles.step());
+        for _ in 0..100 {
+            cycles.step();
+        }
         let hot = cycles.protocols().filter(|rumor| !Rumor::is_quiet(rumor)).count();
         // Every site except the origin received a push and replied to it.
         let min_messages = 2.0 * (1.0 - expected_residue(4.0));

@@ -46,7 +46,9 @@ fn first_ping(n: u32, periods: usize, skewed: bool, seed: u64) -> Mean {
     if skewed {
         let mut rng = Rng::named(seed, PeerId::NONE, "clocks");
         // Offsets of up to eleven days.
-        (0..n).for_each(|i| world.step(i, i64::from(rng.below(1_000_000_000))));
+        for i in 0..n {
+            world.step(i, i64::from(rng.below(1_000_000_000)));
+        }
     }
     world.run(WARMUP);
     let pinged = Rc::new(RefCell::new(vec![Vec::new(); n as usize]));
@@ -54,7 +56,9 @@ fn first_ping(n: u32, periods: usize, skewed: bool, seed: u64) -> Mean {
     let start = world.now();
     world.tap(move |at, _, to, packet| {
         let period = at.saturating_sub(start).as_secs() / PERIOD.as_secs();
-        (0..pings(packet)).for_each(|_| recorded.borrow_mut()[to as usize].push(period as usize));
+        for _ in 0..pings(packet) {
+            recorded.borrow_mut()[to as usize].push(period as usize);
+        }
     });
     world.run(PERIOD * (periods + MAX_WAIT_PERIODS) as u32);
     for pings in pinged.borrow().iter() {

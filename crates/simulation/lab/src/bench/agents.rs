@@ -128,7 +128,9 @@ impl Agents {
     pub(super) fn start_all(&mut self, nodes: u32) {
         self.world.start(0);
         self.running.insert(0);
-        (1..nodes).for_each(|node| self.start(node, 0));
+        for node in 1..nodes {
+            self.start(node, 0);
+        }
     }
 
     /// Starts an agent that joins through `seed`.

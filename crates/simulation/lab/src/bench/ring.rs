@@ -34,7 +34,9 @@ pub fn switches(options: &Options, done: &mut dyn FnMut()) -> Spread {
     let links = Links { loss_ppm, ..Links::default() };
     let mut world = with_state(nodes, seed, links, CoreConfig::default(), Arc::default());
     form(&mut world, nodes, TIMEOUT).expect("the cluster forms");
-    (0..nodes).for_each(|i| set_status(&mut world, i, RingStatus::Ready));
+    for i in 0..nodes {
+        set_status(&mut world, i, RingStatus::Ready);
+    }
     let config = Config::default();
     let all_ready = |world: &World<Full>| (0..nodes).all(|i| world.protocol(i).ring_members(&config).len() == nodes as usize);
     // Poll only once per second, because each poll scans all members of every node.

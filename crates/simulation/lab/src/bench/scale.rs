@@ -68,7 +68,9 @@ impl Cluster {
     pub fn lose_third(&mut self) -> Phase {
         let nodes = self.nodes;
         self.phase(&|agents| {
-            (2..nodes).step_by(3).for_each(|node| agents.stop(node, World::unplug));
+            for node in (2..nodes).step_by(3) {
+                agents.stop(node, World::unplug);
+            }
             true
         })
     }
@@ -125,7 +127,9 @@ impl Cluster {
 /// Stops the agents of `batch` as a signal does, and starts them again with `seed`. Returns whether they became ready.
 fn restart(agents: &mut Agents, batch: Range<u32>, seed: u32) -> bool {
     agents.leave(&batch);
-    batch.clone().for_each(|node| agents.start(node, seed));
+    for node in batch.clone() {
+        agents.start(node, seed);
+    }
     let is_ready = agents.until_all_of(&batch, TIMEOUT, |agents, node| agents.counts_members(node) && agents.kv(node).is_ready());
     agents.stopped.clear();
     is_ready

@@ -153,7 +153,9 @@ impl Trial {
     /// Sends events from random nodes, one per [`TICK`], and restarts the count of deliveries. Returns how many were accepted.
     fn send_events(&mut self, events: u32) -> u32 {
         const { assert!(TICK.as_millis() == 1, "the documented rate is 1,000 events per second") };
-        self.agents.processes.iter_mut().for_each(|process| process.delivered = 0);
+        for process in self.agents.processes.iter_mut() {
+            process.delivered = 0;
+        }
         let mut sent = 0;
         for i in 0..events {
             if i > 0 {

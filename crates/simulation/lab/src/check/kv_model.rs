@@ -172,7 +172,9 @@ impl KvModel {
     /// Records that `host` lost its disk.
     pub(super) fn lost(&mut self, host: u32, at: Duration) {
         self.lost.push((at, host));
-        self.durable.iter_mut().for_each(|write| _ = write.disks.remove(&host));
+        for write in self.durable.iter_mut() {
+            _ = write.disks.remove(&host);
+        }
     }
 
     /// Searches the disks of the running hosts `up` for writes that are only known to be on `host`, whose process is ending.

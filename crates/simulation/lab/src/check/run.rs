@@ -186,7 +186,9 @@ impl<'a> Run<'a> {
                 Err(violation) => break Some(violation),
             }
         };
-        (0..self.world.len()).for_each(|i| self.collect_marks(i));
+        for i in 0..self.world.len() {
+            self.collect_marks(i);
+        }
         Verdict {
             violation,
             converged_after: self.converged_after,
@@ -236,10 +238,10 @@ impl<'a> Run<'a> {
         self.heal();
         self.world.set_bottleneck(None);
         self.world.set_links(Links { floor_us: self.case.links.floor_us, ..Links::default() });
-        (0..self.world.len()).for_each(|i| {
+        for i in 0..self.world.len() {
             self.world.resume(i);
             self.world.disk(i).set_full(false);
-        });
+        }
         let pings = self.pings.clone();
         self.world.tap(move |at, from, to, packet| pings.record(at, from, to, packet));
         self.log_line(None, || "fault-free phase begins".into());
@@ -287,7 +289,9 @@ impl<'a> Run<'a> {
             Act::OneWay { from, to } => {
                 extend_interval(&mut self.partition_interval, self.world.now(), Duration::MAX);
                 for from in from {
-                    to.iter().filter(|to| *to != from).for_each(|to| self.world.cut(*from, *to));
+                    for to in to.iter().filter(|to| *to != from) {
+                        self.world.cut(*from, *to);
+                    }
                 }
             }
             Act::Heal => self.heal(),

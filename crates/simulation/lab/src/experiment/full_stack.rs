@@ -276,7 +276,9 @@ impl<'a> Run<'a> {
                 self.cut(cycle);
                 self.run_cycle(cycle);
             }
-            self.population.crashed(cycle).into_iter().for_each(|node| self.world.kill(node));
+            for node in self.population.crashed(cycle) {
+                self.world.kill(node);
+            }
             self.apply_churn(cycle);
             self.poll();
             let trace = self.observed.borrow_mut().record.close(cycle);

@@ -72,7 +72,9 @@ impl Recorder {
         let mut changes = std::mem::take(&mut self.changes);
         let mut packets = std::mem::take(&mut self.packets);
         changes.sort_by_key(|change| change.at_us);
-        changes.iter().for_each(|change| self.delays.record(change));
+        for change in changes.iter() {
+            self.delays.record(change);
+        }
         packets.sort_by_key(|packet| packet.sent_us);
         self.sent = 0;
         let one_in = std::mem::replace(&mut self.one_in, 1);

@@ -142,7 +142,9 @@ pub(super) fn watch<S: Subject>(
         let must_stop = !on_cycle(&trace) || cycle >= experiment.horizon;
         if finished.is_none() && (must_stop || outcome.over) {
             watcher.record.delays.write_to(&mut outcome);
-            solo.protocols().for_each(|protocol| totals.add(subject, protocol));
+            for protocol in solo.protocols() {
+                totals.add(subject, protocol);
+            }
             if let Some((crash, fault)) = origin_crash.zip(solo.mid_send()) {
                 totals.discard(fault.suppressed());
                 outcome.origin_copies = Some(crash.copies(fault.completed()));
@@ -195,7 +197,9 @@ impl<S: Subject> Watcher<'_, S> {
     fn update_average(&mut self, solo: &Solo<S::Protocol, S::Overlay>) {
         self.true_average = TrueAverage::compute(self.subject, live(solo).map(|(_, protocol)| protocol));
         if self.true_average.is_some() {
-            live(solo).for_each(|(node, protocol)| self.turn_ended(solo.now(), node, None, protocol));
+            for (node, protocol) in live(solo) {
+                self.turn_ended(solo.now(), node, None, protocol);
+            }
         }
     }
 }

@@ -22,7 +22,9 @@ pub fn gossip(n: u32, loss_ppm: u32, crash_ppm: u32, seed: u64) -> Outcome {
     epidemic.step();
     let mut rng = Rng::named(seed, PeerId::NONE, "crashes");
     let down: Vec<bool> = (0..n).map(|i| crash_ppm > 0 && (i == origin || rng.chance(crash_ppm))).collect();
-    (0..n).zip(&down).filter(|(_, down)| **down).for_each(|(i, _)| epidemic.cycles().set_up(i, false));
+    for (i, _) in (0..n).zip(&down).filter(|(_, down)| **down) {
+        epidemic.cycles().set_up(i, false);
+    }
     let missed = |epidemic: &mut Epidemic| {
         let nodes = epidemic.cycles().protocols().zip(&down);
         nodes.filter(|(rumor, down)| !**down && !rumor.set().has(())).count() as u64

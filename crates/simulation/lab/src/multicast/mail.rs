@@ -41,7 +41,9 @@ pub fn mail(n: u32, scenario: MailScenario, seed: u64) -> (Outcome, u64) {
     let group = known.map_or(Group::new(n), |known| Group::new(n).with_partial_view(0, known));
     let node = |_| Mail::new(Arc::clone(&config), Items::default()).expect("valid config");
     let mut cluster = Cluster::new(group, seed, 0, node);
-    offline.iter().for_each(|id| cluster.crash(id.0 as u32 - 1));
+    for id in offline.iter() {
+        cluster.crash(id.0 as u32 - 1);
+    }
     cluster.solo.command(0, |mail, cx| mail.send(cx, 0));
 
     let loop_time = loop_duration(config.pace, n - 1);
@@ -55,7 +57,9 @@ pub fn mail(n: u32, scenario: MailScenario, seed: u64) -> (Outcome, u64) {
         cluster.declare_down(&[0]);
     }
     cluster.run(loop_time + HOP * 10, poll_interval);
-    offline.iter().for_each(|id| cluster.solo.set_up(id.0 as u32 - 1, true));
+    for id in offline.iter() {
+        cluster.solo.set_up(id.0 as u32 - 1, true);
+    }
     // After at most a minute no node has anything left to send, so no further repair can happen.
     cluster.settle(Duration::from_secs(60));
     (cluster.outcome(0), missed + unserved)

@@ -119,7 +119,9 @@ impl Protocol for Cyclon {
         match message {
             Message::Join => {
                 let joiner = from.peer.expect("every simulated sender has an id");
-                (0..Cyclon::VIEW).for_each(|_| self.on_walk(cx, joiner, WALK_LEN));
+                for _ in 0..Cyclon::VIEW {
+                    self.on_walk(cx, joiner, WALK_LEN);
+                }
             }
             Message::Walk(joiner, hops_left) => self.on_walk(cx, joiner, hops_left),
             Message::Give(entry) => self.merge(vec![entry], &[]),
@@ -142,7 +144,9 @@ impl Protocol for Cyclon {
         if let Some(every) = self.every {
             cx.set((), every);
         }
-        self.view.iter_mut().for_each(|entry| entry.1 += 1);
+        for entry in self.view.iter_mut() {
+            entry.1 += 1;
+        }
         let Some(oldest) = (0..self.view.len()).max_by_key(|i| self.view[*i].1) else { return };
         let (to, _) = self.view.swap_remove(oldest);
         let mut sample = self.sample(cx, SHUFFLE_LEN - 1);

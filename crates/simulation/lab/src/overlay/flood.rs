@@ -62,7 +62,9 @@ impl Flood {
         while all.len() > self.fanout {
             all.swap_remove(cx.rng.below(all.len() as u32) as usize);
         }
-        all.into_iter().for_each(|peer| self.send_item(cx, peer, item, hop));
+        for peer in all {
+            self.send_item(cx, peer, item, hop);
+        }
     }
 
     fn send_item(&mut self, cx: Cx<'_, '_>, peer: PeerId, item: u32, hop: u8) {

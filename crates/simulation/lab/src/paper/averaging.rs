@@ -79,7 +79,9 @@ impl Pairs {
             }
             Pairs::PerfectMatching => track_variance(Matching::new(n), seed, deviation, |nodes, rng| {
                 for _ in 0..2 {
-                    nodes.overlay().draw(rng).into_iter().for_each(|node| exchange(nodes, node));
+                    for node in nodes.overlay().draw(rng) {
+                        exchange(nodes, node);
+                    }
                 }
             }),
         }
@@ -102,7 +104,9 @@ impl Matching {
     pub fn draw(&mut self, rng: &mut Rng) -> Vec<u32> {
         let mut order: Vec<u32> = (0..self.len()).collect();
         // Fisher-Yates shuffle.
-        (1..order.len()).rev().for_each(|at| order.swap(at, rng.below(at as u32 + 1) as usize));
+        for at in (1..order.len()).rev() {
+            order.swap(at, rng.below(at as u32 + 1) as usize);
+        }
         let pairs = order.chunks_exact(2).map(|pair| {
             for [one, other] in [[pair[0], pair[1]], [pair[1], pair[0]]] {
                 self.0[one as usize] = PeerId(u64::from(other) + 1);

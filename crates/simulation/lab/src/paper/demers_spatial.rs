@@ -43,7 +43,9 @@ fn traffic(line: Line, seed: u64) -> f64 {
     let crossed = links.clone();
     cycles.tap(move |from, to, _| *crossed.borrow_mut() += u64::from(from.abs_diff(to)));
     let sampled_cycles = (CONTACTS / line.n).max(1);
-    (0..sampled_cycles).for_each(|_| cycles.step());
+    for _ in 0..sampled_cycles {
+        cycles.step();
+    }
     let crossings = *links.borrow();
     crossings as f64 / f64::from(line.n - 1) / f64::from(sampled_cycles)
 }

@@ -42,7 +42,9 @@ fn run(seed: u64) -> Log {
         world.run(Duration::from_millis(250));
     }
     world.run(FAIL_AT.saturating_sub(world.now()));
-    (SURVIVORS..NODES).for_each(|i| world.unplug(i));
+    for i in SURVIVORS..NODES {
+        world.unplug(i);
+    }
     world.run(END_AT - FAIL_AT);
     let mut log = Log { suspected: Default::default(), removed: Default::default(), false_removals: 0 };
     for entry in world.take_events() {

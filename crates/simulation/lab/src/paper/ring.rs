@@ -75,7 +75,9 @@ fn run<S: Scheme>(n: u32, keys: u32, batch: u32, seeds: Seeds, clock: Clock<'_>)
     let all: Vec<u16> = lookups.collect();
     let lookup_time = clock() - start;
     let mut loads = vec![0; n as usize];
-    all.into_iter().for_each(|owner| loads[usize::from(owner) - 1] += 1);
+    for owner in all {
+        loads[usize::from(owner) - 1] += 1;
+    }
 
     let first = 1 + batch * (n + 1);
     let tracked = |nodes: &[PeerId]| owners(nodes, keys / TRACK_ONE_IN, batch * keys);
@@ -142,7 +144,9 @@ fn scheme_verdicts(scheme: &Row, n: u32, keys: u32, measured: &Measured) -> Vec<
 fn std_dev_verdict(n: u32, points: u64, published: f64) -> Verdict {
     let nodes: Vec<PeerId> = (1..=u64::from(n)).map(PeerId).collect();
     let mut shares = vec![0.0; nodes.len()];
-    Circle::with(points, &nodes).arcs().for_each(|(node, arc)| shares[node.0 as usize - 1] += arc * f64::from(n));
+    for (node, arc) in Circle::with(points, &nodes).arcs() {
+        shares[node.0 as usize - 1] += arc * f64::from(n);
+    }
     let variance = shares.iter().map(|share| (share - 1.0) * (share - 1.0)).sum::<f64>() / f64::from(n);
     let claim = format!("ketama, {n} nodes with {points} points each: standard deviation of their shares");
     Verdict::near(claim, variance.sqrt(), published, 4.0 / f64::from(2 * (n - 1)).sqrt())

@@ -135,7 +135,9 @@ fn sample_staleness<P: Participant>(setup: Setup, cluster: Option<Cluster<P>>) -
 fn steady(seed: u64) -> Vec<Staleness> {
     let setup = Setup { values: usize::MAX, ..Setup::PUBLISHED };
     let Some(mut cluster) = Cluster::with_state(setup, Order::Depth, seed) else { return Vec::new() };
-    (0..UNBOUNDED_SECS).for_each(|_| cluster.run_second());
+    for _ in 0..UNBOUNDED_SECS {
+        cluster.run_second();
+    }
     vec![cluster.stale()]
 }
 

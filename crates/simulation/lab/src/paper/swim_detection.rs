@@ -60,7 +60,9 @@ pub fn record_pings(n: u32, config: Config, seed: u64) -> PingLog {
     let mut pinged = vec![Vec::new(); n as usize];
     for step in 0..PERIODS * STEPS {
         solo.run(PERIOD / STEPS);
-        recorded.borrow_mut().1.drain(..).for_each(|to| pinged[to as usize].push(step));
+        for to in recorded.borrow_mut().1.drain(..) {
+            pinged[to as usize].push(step);
+        }
     }
     let messages = recorded.borrow().0;
     PingLog { pinged, load: messages as f64 / f64::from(n * PERIODS) }

@@ -28,7 +28,9 @@ pub fn track_update(n: u32, retransmit: u32, synchronised: bool, seed: u64) -> M
     let mut solo = solo(n, seed, Config { retransmit, ..published() });
     if synchronised {
         // A member restarts its period after a pause.
-        (0..n).for_each(|i| solo.command(i, |swim, cx| swim.on_pause(cx, Duration::ZERO)));
+        for i in 0..n {
+            solo.command(i, |swim, cx| swim.on_pause(cx, Duration::ZERO));
+        }
     } else {
         solo.run(2 * PERIOD);
     }

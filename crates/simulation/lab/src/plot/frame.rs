@@ -43,7 +43,9 @@ impl Plot {
         frame.grid(svg);
         let bottom = frame.top + HEIGHT;
         svg.text(LEFT + frame.width, bottom + 40.0, Anchor::End, "small soft", &self.x.label);
-        self.curves.iter().for_each(|curve| frame.curve(svg, curve));
+        for curve in self.curves.iter() {
+            frame.curve(svg, curve);
+        }
         bottom + 40.0
     }
 
@@ -108,9 +110,13 @@ impl Frame {
     fn curve(&self, svg: &mut Svg, curve: &Curve) {
         let hue = format!("h{}", curve.hue % HUES);
         let positions: Vec<[f64; 2]> = curve.points.iter().filter_map(|point| self.at(point.x, point.y)).collect();
-        curve.points.iter().for_each(|point| self.bar(svg, point, &hue));
+        for point in curve.points.iter() {
+            self.bar(svg, point, &hue);
+        }
         line(svg, curve.style, &positions, &hue);
-        positions.into_iter().for_each(|at| mark(svg, curve, at, &hue));
+        for at in positions {
+            mark(svg, curve, at, &hue);
+        }
     }
 
     fn bar(&self, svg: &mut Svg, point: &Point, hue: &str) {
@@ -121,6 +127,8 @@ impl Frame {
         let bar_bottom = self.at(point.x, low).map_or(bottom, |at| at[1].min(bottom));
         let class = format!("bar {hue}");
         svg.line([x, top], [x, bar_bottom], &class);
-        [top, bar_bottom].into_iter().for_each(|y| svg.line([x - 4.0, y], [x + 4.0, y], &class));
+        for y in [top, bar_bottom] {
+            svg.line([x - 4.0, y], [x + 4.0, y], &class);
+        }
     }
 }

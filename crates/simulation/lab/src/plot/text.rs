@@ -16,10 +16,14 @@ impl Plot {
         for curve in &self.curves {
             let positions: Vec<[f64; 2]> = curve.points.iter().filter_map(|p| Some([x.at(p.x)?, y.at(p.y)?])).collect();
             if curve.style != Style::Published {
-                positions.windows(2).for_each(|pair| canvas.line(pair[0], pair[1], curve.style == Style::Theory));
+                for pair in positions.windows(2) {
+                    canvas.line(pair[0], pair[1], curve.style == Style::Theory);
+                }
             }
             if let Some(mark) = mark(curve) {
-                positions.into_iter().for_each(|at| canvas.mark(at, mark));
+                for at in positions {
+                    canvas.mark(at, mark);
+                }
             }
         }
         let margin = y.ticks.iter().map(|tick| tick.1.chars().count()).max().unwrap_or(0);
@@ -50,7 +54,9 @@ fn bottom_axis(ticks: &[(f64, String)]) -> (String, String) {
         let len = text.chars().count();
         let from = at.saturating_sub(len / 2).min(labels.len() - len);
         if from >= free {
-            labels[from..from + len].iter_mut().zip(text.chars()).for_each(|(cell, c)| *cell = c);
+            for (cell, c) in labels[from..from + len].iter_mut().zip(text.chars()) {
+                *cell = c;
+            }
             free = from + len + 1;
         }
     }

@@ -113,6 +113,8 @@ fn plot(cells: &[Summary], key: &str, others: &[&String], name: &str, y: &str) -
             None => curves.push(Curve { name, style: Style::Measured, hue: curves.len(), points: vec![point] }),
         }
     }
-    curves.iter_mut().for_each(|curve| curve.points.sort_by(|a, b| a.x.total_cmp(&b.x)));
+    for curve in curves.iter_mut() {
+        curve.points.sort_by(|a, b| a.x.total_cmp(&b.x));
+    }
     Plot { title: name.into(), x: axis, y: Axis::linear(y), curves }
 }

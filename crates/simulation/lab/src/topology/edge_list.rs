@@ -59,8 +59,12 @@ impl EdgeList {
         let mut nodes: Vec<_> = numbers.into_iter().collect();
         nodes.sort_by(|(a, _), (b, _)| natural_order(a).cmp(&natural_order(b)));
         let mut indices = vec![0; nodes.len()];
-        (0..).zip(&nodes).for_each(|(index, (_, number))| indices[*number as usize] = index);
-        edges.as_flattened_mut().iter_mut().for_each(|node| *node = indices[*node as usize]);
+        for (index, (_, number)) in (0..).zip(&nodes) {
+            indices[*number as usize] = index;
+        }
+        for node in edges.as_flattened_mut().iter_mut() {
+            *node = indices[*node as usize];
+        }
         let graph = Graph::new(nodes.len() as u32, &edges);
         let words = graph.edges().map(|[a, b]| u64::from(a) << 32 | u64::from(b));
         Ok(EdgeList {

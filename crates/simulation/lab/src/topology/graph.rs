@@ -37,7 +37,9 @@ impl Graph {
         let arcs = || edges.iter().filter(|[a, b]| a != b).flat_map(|&[a, b]| [(a as usize, b), (b as usize, a)]);
         // A counting sort by source. Each row is filled from its end, which leaves the row's start in `offsets`.
         let mut offsets = vec![0_u32; nodes as usize + 1];
-        arcs().for_each(|(from, _)| offsets[from] += 1);
+        for (from, _) in arcs() {
+            offsets[from] += 1;
+        }
         let mut total = 0;
         for offset in &mut offsets {
             total += *offset;

@@ -135,7 +135,9 @@ impl<P: Protocol> Shard<P> {
 
     /// Queues packets from another shard.
     pub(super) fn receive(&mut self, entries: Vec<Entry<Packet<P::Message>>>) {
-        entries.into_iter().for_each(|entry| self.wheel.push(entry));
+        for entry in entries {
+            self.wheel.push(entry);
+        }
     }
 
     pub(super) fn command<O: Overlay, R>(
@@ -165,7 +167,9 @@ impl<P: Protocol> Shard<P> {
         let mut packets = bucket.drain(..);
         while !packets.as_slice().is_empty() {
             self.prefetch(packets.as_slice().iter().take(PREFETCH_GROUP).map(|packet| packet.to - self.first));
-            packets.by_ref().take(PREFETCH_GROUP).for_each(|packet| self.deliver(common, start, packet, observer));
+            for packet in packets.by_ref().take(PREFETCH_GROUP) {
+                self.deliver(common, start, packet, observer);
+            }
         }
         drop(packets);
         self.bucket = bucket;
@@ -173,7 +177,9 @@ impl<P: Protocol> Shard<P> {
         self.alarms.take(start, &mut due);
         for group in due.chunks(PREFETCH_GROUP) {
             self.prefetch(group.iter().copied());
-            group.iter().for_each(|i| self.wake(common, *i, start..edge, observer));
+            for i in group.iter() {
+                self.wake(common, *i, start..edge, observer);
+            }
         }
         due.clear();
         self.due = due;

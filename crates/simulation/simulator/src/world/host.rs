@@ -173,7 +173,9 @@ where
             return;
         }
         if self.paused.is_some_and(|until| until >= end) {
-            inputs.for_each(|entry| self.hold(entry, shared));
+            for entry in inputs {
+                self.hold(entry, shared);
+            }
             return self.set_alarm(shared);
         }
         let was_paused = self.paused.take().is_some();
@@ -236,7 +238,9 @@ where
     /// Processes the inputs that the kernel buffered during a pause or slowdown, and then the overdue timers.
     fn catch_up(&mut self, at: u64, shared: &mut Shared<P::Event>) {
         while !self.held.is_empty() {
-            (0..BATCH).for_each(|_| self.deliver_held(at, shared));
+            for _ in 0..BATCH {
+                self.deliver_held(at, shared);
+            }
             self.fire_timers(at, shared);
         }
         self.fire_timers(at, shared);

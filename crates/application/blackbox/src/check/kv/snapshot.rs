@@ -22,7 +22,9 @@ pub(super) fn check(history: &History, entry: &Entry, snapshot: &Snapshot, verdi
             _ => None,
         });
         let mut view = Listing::new();
-        notifications.take(replica.notifications).for_each(|notification| notification.apply(&mut view));
+        for notification in notifications.take(replica.notifications) {
+            notification.apply(&mut view);
+        }
         let mismatch = watch_mismatch(&view, keys);
         verdict.require(Rule::WatchReplay, entry, mismatch.is_none(), || {
             evidence(format!("at {}, {}", replica.node, mismatch.unwrap_or_default()), [entry])

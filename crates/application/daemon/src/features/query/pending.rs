@@ -85,7 +85,9 @@ impl PendingQueries {
         let mut table = self.table();
         let pending = table.unclaimed(id)?;
         if pending.query.is_cancelled() {
-            table.queries.remove(id).into_iter().for_each(|pending| refuse(pending.query, "it was cancelled"));
+            for pending in table.queries.remove(id) {
+                refuse(pending.query, "it was cancelled");
+            }
             return Err(unknown(id));
         }
         let remaining = pending.query.remaining();

@@ -114,7 +114,9 @@ pub(super) fn put_vint(out: &mut Vec<u8>, value: u64) {
 
 pub(super) fn put_list<T>(out: &mut Vec<u8>, items: &[T], put: impl Fn(&T, &mut Vec<u8>)) {
     out.extend((items.len() as u32).to_be_bytes());
-    items.iter().for_each(|item| put(item, out));
+    for item in items.iter() {
+        put(item, out);
+    }
 }
 
 pub(super) fn put_address(out: &mut Vec<u8>, address: SocketAddr) {

@@ -124,7 +124,9 @@ impl Cluster {
 
     /// Sends an event. Returns the milliseconds until all agents have delivered it.
     pub(super) async fn broadcast(&mut self) -> Result<f64> {
-        self.views.iter().for_each(|view| view.lock().events = 0);
+        for view in self.views.iter() {
+            view.lock().events = 0;
+        }
         let start = Instant::now();
         self.system.send_event(&self.agents.workspace, &name(0)).await?;
         self.until(start, TIMEOUT, &|view| view.events > 0).await

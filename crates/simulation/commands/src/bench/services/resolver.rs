@@ -77,7 +77,9 @@ impl Resolver {
         while start.elapsed() < span || !has_response {
             ensure!(start.elapsed().saturating_sub(span) < GRACE_PERIOD, "no DNS response had {answers} answers");
             let sent = Instant::now();
-            (outstanding..window).for_each(|_| self.send());
+            for _ in outstanding..window {
+                self.send();
+            }
             let received = self.socket.recv(&mut buffer);
             outstanding = if received.is_ok() { window - 1 } else { 0 };
             // Decoding more than the header would take processor time from the server.

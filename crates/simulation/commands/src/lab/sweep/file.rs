@@ -101,7 +101,9 @@ impl SweepFile {
     /// Makes the file consist of the header and the rows in order.
     pub(super) fn save(&mut self) -> Result<()> {
         let mut wanted = self.layout.head()?;
-        self.lines.values().for_each(|line| wanted.extend(line));
+        for line in self.lines.values() {
+            wanted.extend(line);
+        }
         let actual = contents(&mut self.file, &self.path)?;
         let saved = match wanted.strip_prefix(&actual[..]) {
             Some(rest) => self.file.write_all(rest),

@@ -129,7 +129,9 @@ impl Run for Baseline {
             let mut bucket = std::mem::take(&mut self.buckets[slot]);
             bucket.sort_unstable_by_key(|event| (event.to, event.at, event.from));
             self.events += bucket.len() as u64;
-            bucket.drain(..).for_each(|event| self.handle(event));
+            for event in bucket.drain(..) {
+                self.handle(event);
+            }
             self.spare.push(bucket);
             self.now += BUCKET_WIDTH_US;
         }

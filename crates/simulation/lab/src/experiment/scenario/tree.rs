@@ -52,7 +52,9 @@ fn largest_branch(parents: &[Vec<u32>]) -> u32 {
     let mut sizes = vec![0_u32; parents.len()];
     for node in (0..parents.len() as u32).filter(|node| *node != ROOT) {
         let ancestors = std::iter::successors(Some(node), |node| parents[*node as usize].first().copied());
-        ancestors.take_while(|node| *node != ROOT).for_each(|node| sizes[node as usize] += 1);
+        for node in ancestors.take_while(|node| *node != ROOT) {
+            sizes[node as usize] += 1;
+        }
     }
     (0..).zip(sizes).max_by_key(|(_, size)| *size).map_or(ROOT, |(node, _)| node)
 }

@@ -37,7 +37,9 @@ impl Stats {
             let full = arrivals.is_full();
             if full {
                 let phi = arrivals.phi_normal(now);
-                mistakes.iter_mut().zip(thresholds).for_each(|(mistakes, threshold)| *mistakes += u32::from(phi > *threshold));
+                for (mistakes, threshold) in mistakes.iter_mut().zip(thresholds) {
+                    *mistakes += u32::from(phi > *threshold);
+                }
             }
             arrivals.record(now, Duration::from_micros(103_500), Duration::MAX);
             if !full {

@@ -128,7 +128,9 @@ impl Scheme for Bounded {
         let mut ids: Vec<usize> = nodes.iter().map(|node| node.0 as usize).collect();
         ids.sort_unstable();
         let mut capacity = vec![0; ids[n - 1] + 1];
-        ids.into_iter().enumerate().for_each(|(i, id)| capacity[id] = (all / n + usize::from(i < all % n)) as u32);
+        for (i, id) in ids.into_iter().enumerate() {
+            capacity[id] = (all / n + usize::from(i < all % n)) as u32;
+        }
         Bounded { circle: Circle::of(nodes, keys), capacity }
     }
 

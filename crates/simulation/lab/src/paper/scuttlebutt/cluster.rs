@@ -128,7 +128,9 @@ impl<P: Participant> Cluster<P> {
         let written = vec![Vec::new(); (setup.participants * setup.keys) as usize];
         let mut cluster = Cluster { setup, solo, rng: Rng::named(seed, PeerId::NONE, "writers"), written, second: 0 };
         for key in 0..setup.keys {
-            (0..setup.participants).for_each(|owner| cluster.write(owner, key, 0.0));
+            for owner in 0..setup.participants {
+                cluster.write(owner, key, 0.0);
+            }
         }
         (0..SETTLE_TIMEOUT_SECS).find(|_| {
             cluster.solo.run(SECOND);
