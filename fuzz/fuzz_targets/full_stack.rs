@@ -9,7 +9,7 @@ use bruit_stacks::events::Filter;
 use bruit_stacks::history::Operation;
 use bruit_stacks::kv::{Ack, Mutation};
 use bruit_stacks::query;
-use bruit_stacks::sharing::{self, RingStatus};
+use bruit_stacks::ring_membership::{self, RingStatus};
 use bruit_stacks::unicast::DirectMessage;
 use libfuzzer_sys::fuzz_target;
 use std::time::Duration;
@@ -40,11 +40,11 @@ fn command(cluster: &mut Cluster, node: usize, input: &mut Choices<'_>) {
     let kind = input.byte();
     let other = (node + 1) % NAMES.len();
     let text = kind.to_string();
-    let ring = sharing::Config::default();
+    let ring = ring_membership::Config::default();
     cluster.command(node, |full, cx| match kind % 14 {
         0 => _ = full.event(cx, "event", text.as_bytes(), Filter::default()),
-        1 => _ = full.in_also(cx, |state, cx| state.set(cx, "own", &text)),
-        2 => _ = full.in_also(cx, |state, cx| state.set_in(cx, "shared", "1", &text)),
+        1 => _ = full.in_state(cx, |state, cx| state.set(cx, "own", &text)),
+        2 => _ = full.in_state(cx, |state, cx| state.set_in(cx, "shared", "1", &text)),
         3 => _ = full.in_aggregate(cx, |aggregate, cx| aggregate.set(cx.now, "load", kind.into())),
         4 => _ = full.in_aggregate(cx, |aggregate, cx| aggregate.query(cx, load().with_quantiles(), Duration::from_secs(1))),
         5 => _ = full.in_aggregate(cx, |aggregate, cx| aggregate.subscribe(cx, load())),
@@ -52,7 +52,7 @@ fn command(cluster: &mut Cluster, node: usize, input: &mut Choices<'_>) {
         7 => _ = full.send(cx, id(other), DirectMessage { port: 0, payload: text.into() }),
         8 => {
             _ = full.set_ring_status(cx, RingStatus::Ready, &ring);
-            let snapshot = sharing::RingSnapshot::empty(id(node)).next(full.ring_members(&ring), &ring);
+            let snapshot = ring_membership::RingSnapshot::empty(id(node)).next(full.ring_members(&ring), &ring);
             full.compare_ring(&snapshot, &ring);
             full.request_ring_report(cx, id(other));
         }

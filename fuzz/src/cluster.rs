@@ -3,7 +3,7 @@
 use bruit_node::{Node, Now, Output, Settings};
 use bruit_proto::{CloseReason, Context, NoPeers, PeerId, Reader, Record, Restored, StreamId, Tags, Time, Wall};
 use bruit_stacks::aggregate::Aggregate;
-use bruit_stacks::beside::Mailbox;
+use bruit_stacks::composite::Mailbox;
 use bruit_stacks::kv::{self, Kv};
 use bruit_stacks::query::{self, Answer, Outcome, QueryId, Reply, Request};
 use bruit_stacks::unicast::{DirectMessage, Undelivered};

@@ -86,7 +86,7 @@ use crate::runtime::driver::{Local, Stack};
 use crate::types::event::Event;
 use assembly::Assembly;
 use bruit_node::{Node, Settings};
-use bruit_proto::guest;
+use bruit_proto::custom;
 use bruit_proto::{Context, NoPeers, PeerId, Peers, Protocol, Record, Tags, Wire};
 use bruit_sim::name;
 use bruit_stacks::events::{EventId, Filter, Refused};
@@ -208,7 +208,7 @@ impl Cluster<Full> {
             let events = Arc::clone(&events);
             let node = local.record.name().to_owned();
             let publish = move |event: P::Event| lock(&events).push((node.clone(), Box::new(event)));
-            full(local).with_guest(guest::Guest::new(name, make(local), publish))
+            full(local).with_custom(custom::AnyProtocol::new(name, make(local), publish))
         }));
         self
     }
@@ -218,7 +218,7 @@ impl Cluster<Full> {
     /// # Panics
     /// Panics if the node has no custom protocol of type `P`.
     pub fn custom_protocol<P: Stack>(&mut self, i: u32) -> &P {
-        self.protocol(i).guest().expect("the cluster has a custom protocol of this type")
+        self.protocol(i).custom().expect("the cluster has a custom protocol of this type")
     }
 
     /// Returns the events that the custom protocol of node `i` has emitted since the last call.

@@ -5,7 +5,7 @@ use crate::cli::DecodeOptions;
 use bruit::capture::{Captured, Note, Unsealed, messages, notes, unseal, verifies};
 use bruit::describe_reason;
 use bruit::proto::{Malformed, PeerId, Protocol};
-use bruit::stacks::beside;
+use bruit::stacks::composite;
 use bruit::stacks::swim::{Message as Swim, Update};
 use bruit::{Full, KeyRing};
 use std::collections::BTreeMap;
@@ -143,7 +143,7 @@ impl<'a> Reader<'a> {
     /// Records the names in membership records. An unnamed sender is recorded too, as a candidate receiver for checksums.
     fn record_names(&mut self, sender: PeerId, body: &[u8]) {
         for message in messages::<Message>(body) {
-            let beside::Message::Swim(swim) = message else { continue };
+            let composite::Message::Swim(swim) = message else { continue };
             let (Swim::Update(Update::Alive { record, .. }) | Swim::Join { record, .. }) = swim else { continue };
             if self.names.len() < MAX_NAMES {
                 self.names.insert(record.id(), record.name().to_owned());

@@ -6,7 +6,7 @@ use crate::rounded;
 use axum::extract::State;
 use axum::{Extension, Json};
 use bruit::proto::{Protocol, Time};
-use bruit::stacks::beside;
+use bruit::stacks::composite;
 use bruit::{Full, Node, PeerId, Record, Status, Stopped};
 use bruit_api::access::Scope;
 use bruit_api::observer::{self as api, NodeDetails, Picture, PictureNode, Timer};
@@ -182,21 +182,21 @@ fn store_sizes(full: &Full) -> BTreeMap<String, Option<usize>> {
 /// Formats a timer's name as `protocol.timer`.
 fn timer_name(timer: &<Full as Protocol>::Timer) -> String {
     match timer {
-        beside::Timer::Swim(timer) => format!("swim.{timer:?}"),
-        beside::Timer::Events(timer) => format!("events.{timer:?}"),
-        beside::Timer::Carrier(timer) => format!("events.{timer:?}"),
-        beside::Timer::View(timer) => format!("hyparview.{timer:?}"),
-        beside::Timer::Own(timer) => format!("history.{timer:?}"),
-        beside::Timer::Also(timer) => format!("state.{timer:?}"),
-        beside::Timer::Guest(timer) => format!("own.{timer:?}"),
-        beside::Timer::Aggregate(timer) => format!("aggregate.{timer:?}"),
-        beside::Timer::Kv(timer) => format!("kv.{timer:?}"),
-        beside::Timer::Ring(timer) => format!("ring.{timer:?}"),
-        beside::Timer::RingControl(timer) => format!("ring.{timer:?}"),
-        beside::Timer::Queries(timer) => format!("query.{timer:?}"),
-        beside::Timer::Lifecycle(timer) => format!("lifecycle.{timer:?}"),
-        beside::Timer::Unicast(timer) => format!("unicast.{timer:?}"),
-        beside::Timer::Extension(timer) => match *timer {},
+        composite::Timer::Swim(timer) => format!("swim.{timer:?}"),
+        composite::Timer::Events(timer) => format!("events.{timer:?}"),
+        composite::Timer::Carrier(timer) => format!("events.{timer:?}"),
+        composite::Timer::View(timer) => format!("hyparview.{timer:?}"),
+        composite::Timer::Own(timer) => format!("history.{timer:?}"),
+        composite::Timer::Also(timer) => format!("state.{timer:?}"),
+        composite::Timer::Guest(timer) => format!("own.{timer:?}"),
+        composite::Timer::Aggregate(timer) => format!("aggregate.{timer:?}"),
+        composite::Timer::Kv(timer) => format!("kv.{timer:?}"),
+        composite::Timer::Ring(timer) => format!("ring.{timer:?}"),
+        composite::Timer::RingControl(timer) => format!("ring.{timer:?}"),
+        composite::Timer::Queries(timer) => format!("query.{timer:?}"),
+        composite::Timer::Lifecycle(timer) => format!("lifecycle.{timer:?}"),
+        composite::Timer::Unicast(timer) => format!("unicast.{timer:?}"),
+        composite::Timer::Extension(timer) => match *timer {},
     }
     .to_lowercase()
 }

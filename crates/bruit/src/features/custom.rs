@@ -10,7 +10,7 @@ use crate::runtime::subscribers::{Events, Notification, Subscribers};
 use crate::types::error::Stopped;
 use crate::types::event::Event;
 use bruit_proto::Context;
-use bruit_proto::guest;
+use bruit_proto::custom;
 use bruit_stacks::Full;
 use std::any::Any;
 use std::fmt;
@@ -21,7 +21,7 @@ use std::sync::Arc;
 #[derive(Clone)]
 struct Factory(Arc<MakeProtocol>);
 
-type MakeProtocol = dyn Fn(&Local) -> (guest::Guest, Listeners) + Send + Sync;
+type MakeProtocol = dyn Fn(&Local) -> (custom::AnyProtocol, Listeners) + Send + Sync;
 
 /// A type-erased [`TypedSubscribers`], since [`Node`] is not generic over the custom protocol.
 type Listeners = Arc<dyn Any + Send + Sync>;
@@ -62,7 +62,7 @@ impl Builder {
             let typed = Arc::new(TypedSubscribers::<P> { subscribers: Subscribers::default(), protocol: PhantomData });
             let sender = EventSender(Arc::clone(&typed));
             let publish = move |event| sender.0.subscribers.publish(&Notification::Event(event));
-            (guest::Guest::new(Arc::clone(&name), make(local), publish), typed)
+            (custom::AnyProtocol::new(Arc::clone(&name), make(local), publish), typed)
         })));
         self
     }
@@ -91,7 +91,7 @@ impl Feature for Factory {
     fn install(&mut self, full: Full, local: &Local, extensions: &mut Extensions) -> Full {
         let (protocol, listeners) = (self.0)(local);
         extensions.add(listeners);
-        full.with_guest(protocol)
+        full.with_custom(protocol)
     }
 }
 
@@ -115,7 +115,7 @@ impl<'a, P: Stack<Event: Clone>> CustomProtocol<'a, P> {
         &self,
         f: impl FnOnce(&mut P, &mut Context<'_, P>) -> R + Send + 'static,
     ) -> Result<R, Stopped> {
-        self.handle.command(|full, cx| full.in_guest(cx, f).expect("the type was checked when this handle was created")).await
+        self.handle.command(|full, cx| full.in_custom(cx, f).expect("the type was checked when this handle was created")).await
     }
 
     /// Runs `f` in the node's task with read-only access to the protocol, and returns its result. `f` must not block.
@@ -126,7 +126,7 @@ impl<'a, P: Stack<Event: Clone>> CustomProtocol<'a, P> {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn inspect<R: Send + 'static>(&self, f: impl FnOnce(&P) -> R + Send + 'static) -> Result<R, Stopped> {
-        self.handle.inspect(|full| f(full.guest().expect("the type was checked when this handle was created"))).await
+        self.handle.inspect(|full| f(full.custom().expect("the type was checked when this handle was created"))).await
     }
 
     /// Subscribes to the protocol's future events. Up to [`EVENT_QUEUE_CAPACITY`](crate::EVENT_QUEUE_CAPACITY) are buffered.

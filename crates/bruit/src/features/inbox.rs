@@ -29,7 +29,7 @@ use crate::runtime::driver::Local;
 use crate::types::error::{CallError, Stopped};
 use bruit_proto::{PeerId, StreamId};
 use bruit_stacks::Full;
-use bruit_stacks::beside::Mailbox;
+use bruit_stacks::composite::Mailbox;
 use bruit_stacks::unicast::{DirectMessage, Undelivered};
 use futures_core::Stream;
 use slots::{Slot, Slots};

@@ -34,11 +34,11 @@ pub use bruit_stacks::ring::EVEN;
 pub use bruit_stacks::ring::agreement::{Difference, OnCrash, Report, Version};
 pub use bruit_stacks::ring::control::{Health, Role};
 pub use bruit_stacks::ring::{BALANCED_OWNERS, Move, Ring, SLOTS, TooMany, slot};
-pub use bruit_stacks::sharing::{
+pub use bruit_stacks::ring_membership::{
     Config, Hop, MAX_FORWARDS, MAX_ZONE, RingMember, RingSnapshot, RingStatus, Route, Unowned, ZoneTooLong,
 };
 #[allow(deprecated)]
-pub use bruit_stacks::sharing::{LongZone, Sharer, Shares, Standing};
+pub use bruit_stacks::ring_membership::{LongZone, Sharer, Shares, Standing};
 pub(crate) use tasks::RingState;
 
 use crate::node::Node;
@@ -46,7 +46,7 @@ use crate::runtime::request::ChangeWaiter;
 use crate::types::error::{CallError, Stopped};
 use bruit_proto::PeerId;
 use bruit_stacks::Full;
-use bruit_stacks::sharing::{DRAIN_PORT, drain_message};
+use bruit_stacks::ring_membership::{DRAIN_PORT, drain_message};
 use futures_core::Stream;
 use std::collections::BTreeMap;
 use std::future::poll_fn;

@@ -269,7 +269,7 @@ impl State<'_> {
         let namespace = namespace.to_owned();
         Ok(self
             .0
-            .command(move |full, cx| full.in_also(cx, |state, cx| state.reset(cx, &namespace)))
+            .command(move |full, cx| full.in_state(cx, |state, cx| state.reset(cx, &namespace)))
             .await?
             .ok_or(CallError::NoState)??)
     }
@@ -293,7 +293,7 @@ impl State<'_> {
     /// # Cancel safety
     /// The schemas may or may not have been replaced.
     pub async fn set_schemas(&self, schemas: BTreeMap<Key, Schema>) -> Result<(), CallError> {
-        self.0.command(move |full, cx| full.in_also(cx, |state, _| state.set_schemas(schemas))).await?.ok_or(CallError::NoState)
+        self.0.command(move |full, cx| full.in_state(cx, |state, _| state.set_schemas(schemas))).await?.ok_or(CallError::NoState)
     }
 
     /// Returns the digests, requests and updates of the last gossip exchange that this node initiated.

@@ -5,7 +5,7 @@ use crate::features::ring::{Config, EFFECT_TIMEOUT, RingSnapshot, RingState, Rin
 use crate::types::error::{CallError, Stopped};
 use bruit_proto::PeerId;
 use bruit_stacks::Full;
-use bruit_stacks::sharing::{DRAIN_PORT, drain_message};
+use bruit_stacks::ring_membership::{DRAIN_PORT, drain_message};
 use std::sync::Arc;
 use std::time::Duration;
 

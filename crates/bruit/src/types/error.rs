@@ -146,7 +146,7 @@ pub enum StartError {
     /// The node's zone name is too long.
     #[cfg(feature = "ring")]
     #[error(transparent)]
-    Zone(#[from] bruit_stacks::sharing::ZoneTooLong),
+    Zone(#[from] bruit_stacks::ring_membership::ZoneTooLong),
     /// The operating system could not provide entropy for the random seed and the session id.
     #[error("cannot get entropy from the operating system: {0}")]
     Entropy(String),
@@ -313,7 +313,7 @@ pub enum CallError {
     /// No member of the ring owns any keys.
     #[cfg(feature = "ring")]
     #[error(transparent)]
-    Unowned(#[from] bruit_stacks::sharing::Unowned),
+    Unowned(#[from] bruit_stacks::ring_membership::Unowned),
     /// The ring is not enabled on this node.
     #[error("the ring is not enabled on this node; call `Builder::ring`")]
     NoRing,
@@ -323,7 +323,7 @@ pub enum CallError {
     /// The node's zone name is too long.
     #[cfg(feature = "ring")]
     #[error(transparent)]
-    Zone(#[from] bruit_stacks::sharing::ZoneTooLong),
+    Zone(#[from] bruit_stacks::ring_membership::ZoneTooLong),
     /// A direct message was not acknowledged.
     #[error(transparent)]
     Undelivered(#[from] bruit_stacks::unicast::Undelivered),

@@ -4,7 +4,7 @@
 use crate::nodes::{count_live, join, named};
 use crate::simulation::in_simulation;
 use crate::wait::{TIMEOUT, next_event, until};
-use bruit::stacks::beside::{Beside, Event as StackEvent};
+use bruit::stacks::composite::{Composite, Event as StackEvent};
 use bruit::stacks::{Event as CoreEvent, history};
 use bruit::{
     CallError, Core, CoreConfig, Driver, Event, Filter, Local, Node, NotRemoved, Notification, Partition, Profile, StartError,
@@ -176,10 +176,10 @@ async fn disabled_or_misconfigured_state_returns_an_error() {
 }
 
 /// Builds the stack that a node runs when the library is compiled without the feature `state`.
-fn stateless(local: &Local) -> Beside<history::History> {
+fn stateless(local: &Local) -> Composite<history::History> {
     let core = Core::new(local.seed, CoreConfig::of(Profile::Local), local.record.clone());
     let (me, session) = (local.record.id(), local.record.session());
-    Beside::new(local.seed, core, history::History::new(me, session, history::Config::default(), &local.restored))
+    Composite::new(local.seed, core, history::History::new(me, session, history::Config::default(), &local.restored))
 }
 
 /// A node without endpoint state still delivers an event that follows a state update in the same packet.
@@ -196,7 +196,7 @@ fn node_without_state_skips_state_messages_and_reads_the_rest() {
         let rejected = old.counters().await.unwrap().rejections();
         let mut events = old.events();
         let both = nodes[0].handle().command(|full, cx| {
-            full.in_also(cx, |state, cx| state.set(cx, "load", "1")).expect("it has state").expect("a short value");
+            full.in_state(cx, |state, cx| state.set(cx, "load", "1")).expect("it has state").expect("a short value");
             full.event(cx, "deploy", b"v2", Filter::default()).expect("a short event")
         });
         both.await.unwrap();

@@ -219,6 +219,6 @@ mod tests {
         let later = Version { active: Hlc(8), ..version(1) };
         assert!(later.supersedes(&version(2)), "the later activation wins");
         assert_eq!([version(0).size(), version(9).size()], [9, 17]);
-        bruit_proto::laws::round_trips(&[version(0), version(9), later]);
+        bruit_proto::conformance::round_trips(&[version(0), version(9), later]);
     }
 }

@@ -63,7 +63,7 @@ macro_rules! part {
     };
 }
 
-/// A protocol composed of other protocols. The [conformance tests](crate::laws) use it to detect a missing forward or drain.
+/// A protocol composed of other protocols. The [conformance tests](crate::conformance) use it to detect a missing forward or drain.
 pub trait Composition: Protocol {
     /// The number of parts. Their indices are `0..PARTS`.
     const PARTS: u8;

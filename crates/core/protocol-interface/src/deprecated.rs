@@ -1,12 +1,24 @@
 //! Deprecated aliases of renamed items.
 
+use crate::conformance::ConformanceTest;
 use crate::harness::{Harness, Note};
-use crate::laws::ConformanceTest;
 use crate::{Context, Part, PeerId, Peers, Protocol, Record, Rng, Room, Wiring};
 use std::sync::Arc;
 
 /// Re-exported at the crate root.
 pub(crate) mod root {
+    /// Former name of [`conformance`](crate::conformance).
+    #[deprecated(since = "0.4.0", note = "renamed to `conformance`")]
+    pub mod laws {
+        pub use crate::conformance::*;
+    }
+
+    /// Former name of [`custom`](crate::custom).
+    #[deprecated(since = "0.4.0", note = "renamed to `custom`")]
+    pub mod guest {
+        pub use crate::custom::{AnyProtocol as Guest, *};
+    }
+
     /// Former name of [`StreamEvent`](crate::StreamEvent).
     #[deprecated(since = "0.2.0", note = "renamed to `StreamEvent`")]
     pub use crate::StreamEvent as StreamNews;
@@ -32,19 +44,19 @@ pub(crate) mod root {
     pub type Except<'a> = crate::PeerRangeExcept<'a>;
 }
 
-/// Re-exported in [`crate::laws`].
-pub(crate) mod laws {
+/// Re-exported in [`crate::conformance`].
+pub(crate) mod conformance {
     use crate::Wire;
     use std::fmt::Debug;
 
-    /// Former name of [`ConformanceTest`](crate::laws::ConformanceTest).
+    /// Former name of [`ConformanceTest`](crate::conformance::ConformanceTest).
     #[deprecated(since = "0.2.0", note = "renamed to `ConformanceTest`")]
-    pub type Subject<'a, P> = crate::laws::ConformanceTest<'a, P>;
+    pub type Subject<'a, P> = crate::conformance::ConformanceTest<'a, P>;
 
-    /// Former name of [`corrupted_round_trips`](crate::laws::corrupted_round_trips).
+    /// Former name of [`corrupted_round_trips`](crate::conformance::corrupted_round_trips).
     #[deprecated(since = "0.2.0", note = "renamed to `corrupted_round_trips`")]
     pub fn reads_alike<M: Wire + Debug>(samples: &[M]) {
-        crate::laws::corrupted_round_trips(samples);
+        crate::conformance::corrupted_round_trips(samples);
     }
 }
 

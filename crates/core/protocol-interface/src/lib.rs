@@ -20,8 +20,8 @@
 //! * A **turn** is one callback or command.
 //! * **Effects** are the methods of [`Context`]: sending messages, setting timers, persisting data and emitting events.
 //! * A **composition** combines several protocols, its *parts*, and is itself a protocol. [`compose!`] generates one from a
-//!   table. [`guest::Guest`] is a part that wraps a protocol of any type.
-//! * [`harness::Harness`] runs N instances of a protocol in virtual time, and [`laws`] holds the conformance tests.
+//!   table. [`custom::AnyProtocol`] is a part that wraps a protocol of any type.
+//! * [`harness::Harness`] runs N instances of a protocol in virtual time, and [`conformance`] holds the conformance tests.
 //!
 //! # Writing a protocol
 //!
@@ -29,16 +29,16 @@
 //! 2. Use only a few timers. Keep per-peer deadlines in your own queue, driven by one timer.
 //! 3. Reply to a request in the turn that receives it.
 //! 4. Bound every queue and table.
-//! 5. Run the conformance tests in [`laws`].
+//! 5. Run the conformance tests in [`conformance`].
 //!
 //! `bruit-events` is a good example: it is small, and uses direct sends, piggybacking and a stream.
 
 mod compose;
+pub mod conformance;
 mod context;
+pub mod custom;
 mod deprecated;
-pub mod guest;
 pub mod harness;
-pub mod laws;
 mod mix;
 mod mutant;
 mod notation;

@@ -1,19 +1,19 @@
 //! Reconciles the protocols of [`Full`] over streams with a peer that has answered a probe only over TCP.
 
 use crate::Full;
-use crate::beside::Host;
+use crate::composite::TurnHook;
 use bruit_proto::Context;
 use bruit_swim::Unreachable;
 
 /// Acts at most once per probe, and only after its datagrams have failed.
 pub(crate) struct CatchUp;
 
-impl Host<Full> for CatchUp {
+impl TurnHook<Full> for CatchUp {
     fn advance(&mut self, full: &mut Full, cx: &mut Context<'_, Full>) {
         let Some(answer) = full.core.swim.take_tcp_answer() else { return };
         #[cfg(feature = "state")]
         if answer.has_state_streams {
-            full.in_also(cx, |state, cx| state.catch_up(cx, answer.peer));
+            full.in_state(cx, |state, cx| state.catch_up(cx, answer.peer));
         }
         if !answer.has_state_streams {
             full.query_state_over_tcp(cx, answer.peer);
@@ -21,7 +21,7 @@ impl Host<Full> for CatchUp {
         // Mere packet loss does not justify these sessions. They repair both sides, so only the blocked one starts them.
         if matches!(full.swim().unreachable(), Some(Unreachable::Datagrams { is_local: true, .. })) {
             full.in_events(cx, |events, cx| events.sync_with(cx, answer.peer));
-            full.in_own(cx, |history, cx| history.sync_with(cx, answer.peer));
+            full.in_history(cx, |history, cx| history.sync_with(cx, answer.peer));
         }
     }
 }

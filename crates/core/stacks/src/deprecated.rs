@@ -1,10 +1,33 @@
 //! Former names of public items.
 
 use crate::carrier::{Carrier, Message, Received};
-use crate::{Beside, Core, OptionalState};
+use crate::{Composite, Core, OptionalState};
 use bruit_events::{CarriedEvent, Stamp};
+use bruit_proto::custom::AnyProtocol;
 use bruit_proto::{Context, PeerId, Protocol, Restored};
 use std::collections::BTreeSet;
+
+/// Former name of [`Composite`].
+#[deprecated(since = "0.4.0", note = "renamed to `Composite`")]
+pub use crate::Composite as Beside;
+
+/// Former name of [`ClusterStatus`](crate::lifecycle::ClusterStatus).
+#[deprecated(since = "0.4.0", note = "renamed to `ClusterStatus`")]
+pub use crate::lifecycle::ClusterStatus as Standing;
+
+/// Former name of [`composite`](crate::composite).
+#[deprecated(since = "0.4.0", note = "renamed to `composite`")]
+pub mod beside {
+    pub use super::Beside;
+    pub use crate::composite::*;
+}
+
+/// Former name of [`ring_membership`](crate::ring_membership).
+#[deprecated(since = "0.4.0", note = "renamed to `ring_membership`")]
+#[cfg(feature = "state")]
+pub mod sharing {
+    pub use crate::ring_membership::*;
+}
 
 /// Former name of [`OptionalState`].
 #[deprecated(since = "0.2.0", note = "renamed to `OptionalState`")]
@@ -22,14 +45,60 @@ impl Core {
     }
 }
 
-impl<Q: Protocol, R: Protocol> Beside<Q, R> {
-    /// Former name of [`runs_aggregation`](Beside::runs_aggregation).
+impl<Q: Protocol, R: Protocol> Composite<Q, R> {
+    /// Former name of [`required`](Composite::required).
+    #[deprecated(since = "0.4.0", note = "renamed to `required`")]
+    pub fn own(&self) -> &Q {
+        self.required()
+    }
+
+    /// Former name of [`optional`](Composite::optional).
+    #[deprecated(since = "0.4.0", note = "renamed to `optional`")]
+    pub fn also(&self) -> Option<&R> {
+        self.optional()
+    }
+
+    /// Former name of [`custom`](Composite::custom).
+    #[deprecated(since = "0.4.0", note = "renamed to `custom`")]
+    pub fn guest<P: Protocol + 'static>(&self) -> Option<&P> {
+        self.custom()
+    }
+
+    /// Former name of [`with_custom`](Composite::with_custom).
+    #[deprecated(since = "0.4.0", note = "renamed to `with_custom`")]
+    #[must_use]
+    pub fn with_guest(self, guest: AnyProtocol) -> Self {
+        self.with_custom(guest)
+    }
+
+    /// Former name of [`in_required`](Composite::in_required).
+    #[deprecated(since = "0.4.0", note = "renamed to `in_required`")]
+    pub fn in_own<T>(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut Q, &mut Context<'_, Q>) -> T) -> T {
+        self.in_required(cx, f)
+    }
+
+    /// Former name of [`in_optional`](Composite::in_optional).
+    #[deprecated(since = "0.4.0", note = "renamed to `in_optional`")]
+    pub fn in_also<T>(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut R, &mut Context<'_, R>) -> T) -> Option<T> {
+        self.in_optional(cx, f)
+    }
+
+    /// Former name of [`in_custom`](Composite::in_custom).
+    #[deprecated(since = "0.4.0", note = "renamed to `in_custom`")]
+    pub fn in_guest<P, T>(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut P, &mut Context<'_, P>) -> T) -> Option<T>
+    where
+        P: Protocol<Message: bruit_proto::Wire> + 'static,
+    {
+        self.in_custom(cx, f)
+    }
+
+    /// Former name of [`runs_aggregation`](Composite::runs_aggregation).
     #[deprecated(since = "0.2.0", note = "renamed to `runs_aggregation`")]
     pub fn adds(&self, peer: PeerId) -> bool {
         self.runs_aggregation(peer)
     }
 
-    /// Former name of [`request_ring_report`](Beside::request_ring_report).
+    /// Former name of [`request_ring_report`](Composite::request_ring_report).
     #[deprecated(since = "0.2.0", note = "renamed to `request_ring_report`")]
     pub fn ask_for_ring(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
         self.request_ring_report(cx, peer);
@@ -63,21 +132,21 @@ impl Carrier {
 }
 
 #[cfg(feature = "state")]
-pub(crate) mod sharing {
+pub(crate) mod ring_membership {
     use crate::Full;
-    use crate::sharing::{Config, RingMember, RingSnapshot, RingStatus};
+    use crate::ring_membership::{Config, RingMember, RingSnapshot, RingStatus};
     use bruit_proto::{Context, PeerId};
     use bruit_state::Refused;
 
     /// Former name of [`RingStatus`].
     #[deprecated(since = "0.2.0", note = "renamed to `RingStatus`")]
-    pub use crate::sharing::RingStatus as Standing;
-    /// Former name of [`UnknownStatus`](crate::sharing::UnknownStatus).
+    pub use crate::ring_membership::RingStatus as Standing;
+    /// Former name of [`UnknownStatus`](crate::ring_membership::UnknownStatus).
     #[deprecated(since = "0.2.0", note = "renamed to `UnknownStatus`")]
-    pub use crate::sharing::UnknownStatus as Unknown;
-    /// Former name of [`ZoneTooLong`](crate::sharing::ZoneTooLong).
+    pub use crate::ring_membership::UnknownStatus as Unknown;
+    /// Former name of [`ZoneTooLong`](crate::ring_membership::ZoneTooLong).
     #[deprecated(since = "0.2.0", note = "renamed to `ZoneTooLong`")]
-    pub use crate::sharing::ZoneTooLong as LongZone;
+    pub use crate::ring_membership::ZoneTooLong as LongZone;
 
     /// Former name of [`RingMember`].
     #[deprecated(since = "0.2.0", note = "renamed to `RingMember`")]

@@ -1,13 +1,13 @@
 //! The stack of an agent and of the library's node: [`Core`], the history of operator actions and, with the feature `state`,
 //! endpoint state.
 
-use crate::beside::{Beside, Event, InCore, at};
+use crate::catch_up::CatchUp;
+use crate::composite::{Composite, Event, InCore, at};
 #[cfg(feature = "state")]
-use crate::beside::{
+use crate::composite::{
     KV_KEY, StateHooks,
     shared::{SharedKeyHooks, path},
 };
-use crate::catch_up::CatchUp;
 use crate::core::{Core, CoreConfig, Membership};
 use crate::removal::RecordedRemovals;
 use bruit_events::{self as events, EventId, Events, Filter};
@@ -29,7 +29,7 @@ pub type OptionalState = State;
 pub type OptionalState = crate::never::Never;
 
 /// The stack of an agent: membership, user events and history. With the feature `state`, `with_state` adds endpoint state.
-pub type Full = Beside<History, OptionalState>;
+pub type Full = Composite<History, OptionalState>;
 
 /// An event of the [`Full`] stack.
 pub type FullEvent = Event<history::Event, <OptionalState as Protocol>::Event>;
@@ -48,10 +48,29 @@ impl Full {
         let session = record.session();
         let core = Core::new(seed, core, record).with_persistence(&restored.part::<InCore<History, OptionalState>>());
         let history = History::new(me, session, history, &restored.part::<at::Own<Full>>());
-        let mut full = Beside::with(seed, core, history, None).with_default_lifecycle(restored);
-        full.add_host(CatchUp);
-        full.add_host(RecordedRemovals::default());
+        let mut full = Composite::with(seed, core, history, None).with_default_lifecycle(restored);
+        full.add_hook(CatchUp);
+        full.add_hook(RecordedRemovals::default());
         full
+    }
+
+    /// Runs a command on the history.
+    pub fn in_history<T>(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        f: impl FnOnce(&mut History, &mut Context<'_, History>) -> T,
+    ) -> T {
+        self.in_required(cx, f)
+    }
+
+    /// Runs a command on endpoint state. Returns `None` if it is not enabled.
+    #[cfg(feature = "state")]
+    pub fn in_state<T>(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        f: impl FnOnce(&mut State, &mut Context<'_, State>) -> T,
+    ) -> Option<T> {
+        self.in_optional(cx, f)
     }
 
     /// Sizes the event window for `rate`. Call this before the node starts. See [`Core::with_max_event_rate`].
@@ -102,7 +121,7 @@ impl Full {
 
     /// Returns the history of operator actions.
     pub fn history(&self) -> &History {
-        self.own()
+        self.required()
     }
 
     /// Joins a cluster through one of `contacts`. See [`Core::join`].
@@ -174,7 +193,7 @@ impl Full {
         node: &str,
         by: &str,
     ) -> Result<EntryId, history::Refused> {
-        self.in_own(cx, |history, cx| history.append(cx, what, node, by))
+        self.in_history(cx, |history, cx| history.append(cx, what, node, by))
     }
 
     /// Writes to the key-value store. Returns `None` if the store is not enabled.
@@ -251,7 +270,7 @@ impl Full {
         }
         let value = mutation.value.as_ref().map(|value| std::str::from_utf8(value)).transpose();
         let value = value.map_err(|_| format!("invalid value for shared key {key}: must be UTF-8 text"))?;
-        self.in_also(cx, |state, cx| state.check_shared_write(cx, &key, value)).unwrap_or(Ok(()))
+        self.in_state(cx, |state, cx| state.check_shared_write(cx, &key, value)).unwrap_or(Ok(()))
     }
 
     /// Checks whether the key-value store, if there is one, accepts a write to a shared key now. `None` stands for a removal.
@@ -275,8 +294,8 @@ impl Full {
         self.in_kv(cx, |kv, cx| kv.confirm_adopted(cx, &path::encode(key))).flatten()
     }
 
-    /// Returns endpoint state, if it is enabled. Use [`in_also`](Beside::in_also) to run commands on it.
+    /// Returns endpoint state, if it is enabled. Use [`in_state`](Full::in_state) to run commands on it.
     pub fn state(&self) -> Option<&State> {
-        self.also()
+        self.optional()
     }
 }

@@ -4,10 +4,10 @@
 //! would take the value for an announcement.
 
 use crate::Full;
-use crate::beside::shared::path;
-use crate::beside::{AGGREGATE_KEY, KV_KEY, PROTOCOLS_KEY, REVISION_KEY};
+use crate::composite::shared::path;
+use crate::composite::{AGGREGATE_KEY, KV_KEY, PROTOCOLS_KEY, REVISION_KEY};
+use crate::ring_membership::{self, CLAIMS, RingStatus};
 use crate::service::encoding::is_instance;
-use crate::sharing::{self, CLAIMS, RingStatus};
 use bruit_state::Key;
 
 /// The key under which an agent publishes the ids of its encryption keys.
@@ -25,7 +25,7 @@ fn is_announcement(key: &Key, value: &str) -> bool {
         KV_KEY | AGGREGATE_KEY => value == "1",
         REVISION_KEY => value.parse::<u8>().is_ok(),
         ENCRYPTION_KEYS => value.starts_with("keys="),
-        sharing::KEY => value.split(' ').next().is_some_and(|status| status.parse::<RingStatus>().is_ok()),
+        ring_membership::KEY => value.split(' ').next().is_some_and(|status| status.parse::<RingStatus>().is_ok()),
         name => is_instance(name, value),
     }
 }
@@ -43,7 +43,7 @@ impl Full {
             return is_claim(key);
         }
         if &*key.name == PROTOCOLS_KEY {
-            return self.guest.get().is_some();
+            return self.custom.get().is_some();
         }
         let current = self.state().and_then(|state| state.get(self.swim().me().id(), &key.name)).map(|current| &*current.value);
         current.into_iter().chain(value).any(|value| is_announcement(key, value))

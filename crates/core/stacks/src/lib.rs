@@ -1,12 +1,12 @@
 //! Protocol stacks: compositions of protocols that a driver runs as a single protocol.
 //!
-//! This crate contains the wiring between protocols. [`Core`] is membership and user events, [`Beside`] extends it with further
+//! This crate contains the wiring between protocols. [`Core`] is membership and user events, [`Composite`] extends it with further
 //! protocols, and [`Full`] is the stack that an agent runs.
 
 mod arrival;
-pub mod beside;
 pub mod carrier;
 mod catch_up;
+pub mod composite;
 mod core;
 mod deprecated;
 mod event_set;
@@ -20,18 +20,21 @@ mod participants;
 pub mod query;
 mod removal;
 #[cfg(feature = "state")]
-pub mod service;
+pub mod ring_membership;
 #[cfg(feature = "state")]
-pub mod sharing;
+pub mod service;
 mod slot;
 
-pub use beside::Beside;
 #[cfg(feature = "state")]
 pub use bruit_state as state;
 pub use carrier::{Carrier, Spread};
+pub use composite::Composite;
 pub use core::{Core, CoreConfig, Event, Membership, Message, Said, Timer};
+#[cfg(feature = "state")]
 #[allow(deprecated)]
-pub use deprecated::Third;
+pub use deprecated::sharing;
+#[allow(deprecated)]
+pub use deprecated::{Beside, Third, beside};
 pub use full::{Full, FullEvent, OptionalState};
 pub use never::Never;
 /// The protocol crates, for configuring and inspecting the protocols of a stack.

@@ -24,12 +24,12 @@
 //! | `probes`, `message` | asking other nodes where they stand, and answering them |
 //! | `seeds` | which seeds have been reached |
 //! | `departure` | the steps of a graceful leave |
-//! | `host` | the connection to the other protocols of the stack |
+//! | `hook` | the connection to the other protocols of the stack |
 //! | `readiness` | whether the node serves all its features |
 
 mod decision;
 mod departure;
-mod host;
+mod hook;
 mod inputs;
 mod link;
 mod listening;
@@ -41,8 +41,9 @@ mod readiness;
 mod seeds;
 mod status;
 
+pub use crate::deprecated::Standing;
 pub use departure::{DEFAULT_HANDOVER_TIMEOUT, Departure};
-pub use message::{Answer, Standing};
+pub use message::{Answer, ClusterStatus};
 pub use readiness::Unready;
 pub use seeds::{Seed, SeedAddress};
 pub use status::{Phase, Status, Wait};

@@ -1,4 +1,4 @@
-//! The types of queries. [`Beside::with_queries`](crate::Beside::with_queries) adds them to a stack.
+//! The types of queries. [`Composite::with_queries`](crate::Composite::with_queries) adds them to a stack.
 
 pub use bruit_query::{
     ANSWER_GRACE, Answer, Cause, Counters, DEFAULT_TIMEOUT, Deadline, InvalidQuery, MAX_NAME, MAX_PAYLOAD, MAX_QUERIES,
@@ -8,7 +8,7 @@ pub use bruit_query::{
 /// The application's side of queries. Its methods are called during the node's turn.
 pub trait Listener: Send {
     /// Handles a query for this node. Returns the outcome, or `None` to report it later with
-    /// [`Beside::answer_query`](crate::Beside::answer_query).
+    /// [`Composite::answer_query`](crate::Composite::answer_query).
     fn on_request(&mut self, request: Request) -> Option<Outcome>;
     /// Called when the asker cancels a query that has not been answered. It should be refused unless it has started.
     fn on_cancel(&mut self, _id: QueryId) {}

@@ -3,7 +3,7 @@
 //! Gossip alone would not reach every node: it sends each update of a long backlog only once, and nodes compare only their live
 //! members. The history does reach them, so each node also applies the removals that it learns from there.
 
-use crate::beside::Host;
+use crate::composite::TurnHook;
 use crate::core::CoreWiring;
 use crate::{Event, Full, FullEvent};
 use bruit_history::{self as history, Entry, Operation};
@@ -25,7 +25,7 @@ struct PendingRemoval {
     prune: bool,
 }
 
-impl Host<Full> for RecordedRemovals {
+impl TurnHook<Full> for RecordedRemovals {
     fn on_event(&mut self, full: &mut Full, cx: &mut Context<'_, Full>, event: &FullEvent) {
         match event {
             FullEvent::Own(history::Event::Learned(entry)) if is_removal(entry) => {
@@ -138,7 +138,7 @@ impl Full {
         self.give_up_silent_seeds(cx);
         #[cfg(feature = "state")]
         if prune {
-            self.in_also(cx, |state, cx| state.prune(cx, PeerId::named(name)));
+            self.in_state(cx, |state, cx| state.prune(cx, PeerId::named(name)));
         }
         Ok(())
     }

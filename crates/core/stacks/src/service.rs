@@ -25,7 +25,7 @@ pub use definition::{
 pub use error::ServiceError;
 pub use selection::Selector;
 
-use crate::beside::{Host, KV_KEY, REVISION_KEY};
+use crate::composite::{KV_KEY, REVISION_KEY, TurnHook};
 use crate::{Full, FullEvent};
 use bruit_proto::{Context, Duration, Record};
 use bruit_state::State;
@@ -50,14 +50,14 @@ pub const DEFAULT_STALE_FOR: Duration = Duration::from_secs(300);
 /// node's turn.
 pub type CatalogListener = Box<dyn FnMut(Option<Catalog>) + Send>;
 
-struct ServiceHost {
+struct ServiceHook {
     tracker: Tracker,
     /// The services to publish in the node's first turn.
     initial: Vec<Service>,
     listener: CatalogListener,
 }
 
-impl Host<Full> for ServiceHost {
+impl TurnHook<Full> for ServiceHook {
     fn on_event(&mut self, _: &mut Full, _: &mut Context<'_, Full>, event: &FullEvent) {
         self.tracker.observe(event);
     }
@@ -111,8 +111,8 @@ impl Full {
     /// node without them.
     #[must_use]
     pub fn with_services(mut self, services: Vec<Service>, stale_for: Duration, listener: CatalogListener) -> Full {
-        self.add_host(ServiceHost { tracker: Tracker::new(stale_for), initial: services, listener });
-        self.add_host(Publication::default());
+        self.add_hook(ServiceHook { tracker: Tracker::new(stale_for), initial: services, listener });
+        self.add_hook(Publication::default());
         self.track_arrivals();
         self
     }
@@ -170,12 +170,12 @@ impl Full {
     }
 
     fn tracker(&self) -> Result<&Tracker, ServiceError> {
-        self.host::<ServiceHost>().map(|host| &host.tracker).ok_or(ServiceError::Disabled)
+        self.hook::<ServiceHook>().map(|hook| &hook.tracker).ok_or(ServiceError::Disabled)
     }
 
     fn with_registrar<R>(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut Registrar<'_, '_>) -> R) -> Option<R> {
         let me = self.swim().me().id();
         let session = self.swim().me().record.session();
-        self.in_also(cx, |state, cx| f(&mut Registrar { state, cx, me, session }))
+        self.in_state(cx, |state, cx| f(&mut Registrar { state, cx, me, session }))
     }
 }

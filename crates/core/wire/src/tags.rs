@@ -52,6 +52,6 @@ mod tests {
 
     #[test]
     fn custom_protocols_start_at_the_user_range() {
-        assert_eq!(*tags!(user).start(), bruit_proto::guest::FIRST_TAG);
+        assert_eq!(*tags!(user).start(), bruit_proto::custom::FIRST_TAG);
     }
 }

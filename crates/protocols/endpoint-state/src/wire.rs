@@ -326,7 +326,7 @@ fn value(input: &mut Reader<'_>) -> Result<(Key, Value), Malformed> {
 mod tests {
     use super::*;
     use bruit_proto::Rng;
-    use bruit_proto::laws::corrupted;
+    use bruit_proto::conformance::corrupted;
 
     fn samples() -> Vec<Message> {
         let digest = |node, generation, version| Digest { node: PeerId(node), generation, version };

@@ -5,7 +5,7 @@ use bruit_kv::Kv;
 use bruit_node::{EncryptionConfig, KeyRing, Mode, Node, Settings};
 use bruit_proto::{NoPeers, PeerId, Peers, Record, Tags, Time, mix};
 use bruit_sim::{Disk, Links, ProcessStart, World};
-use bruit_stacks::beside::{Listener, Watcher};
+use bruit_stacks::composite::{Listener, Watcher};
 use bruit_stacks::lifecycle::Seed;
 use bruit_stacks::{CoreConfig, Full, history, state};
 use std::sync::Arc;

@@ -11,7 +11,7 @@ use crate::runtime::watch;
 use crate::types::event::Event;
 use bruit_proto::PeerId;
 use bruit_stacks::Full;
-use bruit_stacks::sharing::{CLAIMS, KEY};
+use bruit_stacks::ring_membership::{CLAIMS, KEY};
 use bruit_stacks::swim::{Member, Status};
 use std::collections::BTreeSet;
 use std::mem::discriminant;

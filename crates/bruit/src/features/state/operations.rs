@@ -13,22 +13,22 @@ fn check_unreserved(full: &Full, key: &Key, value: Option<&str>) -> Result<(), C
 
 pub(crate) fn set(full: &mut Full, cx: &mut Context<'_, Full>, key: &Key, value: &str) -> Result<u64, CallError> {
     check_unreserved(full, key, Some(value))?;
-    Ok(full.in_also(cx, |state, cx| state.set(cx, &key.name, value)).ok_or(CallError::NoState)??)
+    Ok(full.in_state(cx, |state, cx| state.set(cx, &key.name, value)).ok_or(CallError::NoState)??)
 }
 
 pub(crate) fn set_in(full: &mut Full, cx: &mut Context<'_, Full>, key: &Key, value: &str) -> Result<u64, CallError> {
     check_unreserved(full, key, Some(value))?;
-    Ok(full.in_also(cx, |state, cx| state.set_in(cx, &key.namespace, &key.name, value)).ok_or(CallError::NoState)??)
+    Ok(full.in_state(cx, |state, cx| state.set_in(cx, &key.namespace, &key.name, value)).ok_or(CallError::NoState)??)
 }
 
 pub(crate) fn remove(full: &mut Full, cx: &mut Context<'_, Full>, key: &Key) -> Result<(), CallError> {
     check_unreserved(full, key, None)?;
-    Ok(full.in_also(cx, |state, cx| state.remove(cx, &key.name)).ok_or(CallError::NoState)??)
+    Ok(full.in_state(cx, |state, cx| state.remove(cx, &key.name)).ok_or(CallError::NoState)??)
 }
 
 pub(crate) fn remove_in(full: &mut Full, cx: &mut Context<'_, Full>, key: &Key) -> Result<(), CallError> {
     check_unreserved(full, key, None)?;
-    Ok(full.in_also(cx, |state, cx| state.remove_in(cx, &key.namespace, &key.name)).ok_or(CallError::NoState)??)
+    Ok(full.in_state(cx, |state, cx| state.remove_in(cx, &key.namespace, &key.name)).ok_or(CallError::NoState)??)
 }
 
 pub(crate) fn get_in(full: &Full, namespace: &str, key: &str) -> Option<SharedValue> {

@@ -4,7 +4,7 @@ use super::simulated::{answer, current, large_services, lossy, observe, secs, se
 use super::web;
 use bruit::proto::{Origin, Path, Protocol};
 use bruit::service::{MAX_INSTANCES, MAX_SERVICES_PER_NODE, Service, ServiceError, Status};
-use bruit::stacks::beside::Message;
+use bruit::stacks::composite::Message;
 use bruit::stacks::{state, swim};
 use bruit::testkit::{Cluster, converged};
 use bruit::{CallError, Endpoint, Key, Record, Schema, StateConfig, Tags, Value};
@@ -17,7 +17,7 @@ fn numbered(i: usize) -> Service {
 
 /// Writes a key as a released agent would, which reserves none for services.
 fn write_unchecked(cluster: &mut Cluster, i: u32, key: &str, value: &str) {
-    cluster.command(i, |full, cx| full.in_also(cx, |state, cx| state.set(cx, key, value))).unwrap().unwrap();
+    cluster.command(i, |full, cx| full.in_state(cx, |state, cx| state.set(cx, key, value))).unwrap().unwrap();
 }
 
 #[test]

@@ -9,14 +9,14 @@
 use super::Wait;
 use super::link::{Absence, Link};
 use super::listening::{Reason, Reasons};
-use super::message::Standing;
+use super::message::ClusterStatus;
 use bruit_proto::mutant;
 
 /// What a node knows at the end of a turn.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Evidence {
     /// The standing of the witness, if that is live and has this node's member list.
-    pub(super) confirmation: Option<Standing>,
+    pub(super) confirmation: Option<ClusterStatus>,
     pub(super) listening: Reasons,
     pub(super) seeds: SeedEvidence,
     /// The number of live peers.
@@ -86,8 +86,8 @@ impl Evidence {
         let may_lack_members = self.listening.has(Reason::HiddenMembers) || self.listening.has(Reason::MemberList);
         let has_everyone = has_lost_none && self.wait_for_seeds().is_none() && !may_lack_members;
         match self.confirmation {
-            Some(Standing::Member) if has_lost_none || !self.listening.has(Reason::HiddenMembers) => None,
-            Some(Standing::Unconfirmed) if has_everyone => None,
+            Some(ClusterStatus::Member) if has_lost_none || !self.listening.has(Reason::HiddenMembers) => None,
+            Some(ClusterStatus::Unconfirmed) if has_everyone => None,
             _ if self.listening.has(Reason::Confirmation) => Some(Wait::Confirmation),
             _ if self.listening.has(Reason::Callers) => Some(Wait::Listening),
             _ if self.seeds.has_missing && mutant("returning nodes wait for the seed") => Some(Wait::Seeds),
@@ -138,8 +138,8 @@ mod tests {
         let mut evidence = Evidence { met: 1, expected: 1, ..Evidence::default() };
         for fact in facts.split_whitespace() {
             match fact {
-                "member-agrees" => evidence.confirmation = Some(Standing::Member),
-                "witness-agrees" => evidence.confirmation = Some(Standing::Unconfirmed),
+                "member-agrees" => evidence.confirmation = Some(ClusterStatus::Member),
+                "witness-agrees" => evidence.confirmation = Some(ClusterStatus::Unconfirmed),
                 "listens" => evidence.listening = evidence.listening.with(Reason::Callers),
                 "called" => evidence.listening = evidence.listening.with(Reason::Confirmation),
                 "member-answered" => evidence.listening = evidence.listening.with(Reason::MemberList),

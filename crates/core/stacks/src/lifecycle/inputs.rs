@@ -2,7 +2,7 @@
 
 use super::decision::Evidence;
 use super::link::{Company, Input, Link, Witness};
-use super::message::Standing;
+use super::message::ClusterStatus;
 use super::{Cx, Lifecycle, Phase, Request, Seed, Wait, earliest};
 use bruit_proto::{Change, PeerId, Peers, Time, mutant};
 use bruit_swim::{Member, Status, Swim};
@@ -90,12 +90,12 @@ impl Lifecycle {
     }
 
     /// Returns where this node stands, as its answers report it.
-    pub(super) fn standing(&self) -> Standing {
+    pub(super) fn standing(&self) -> ClusterStatus {
         match self.link.phase() {
-            Phase::Member => Standing::Member,
-            _ if self.link.knows_cluster() => Standing::Unconfirmed,
-            _ if self.probes.is_clear => Standing::New { clearance: self.seeds.clearance() },
-            _ => Standing::New { clearance: 0 },
+            Phase::Member => ClusterStatus::Member,
+            _ if self.link.knows_cluster() => ClusterStatus::Unconfirmed,
+            _ if self.probes.is_clear => ClusterStatus::New { clearance: self.seeds.clearance() },
+            _ => ClusterStatus::New { clearance: 0 },
         }
     }
 

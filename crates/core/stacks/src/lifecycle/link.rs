@@ -17,7 +17,7 @@
 //!
 //! A founder is cut off like any member. [`decision`](super::decision) determines whether a node is confirmed, or what it waits for.
 
-use super::message::Standing;
+use super::message::ClusterStatus;
 use super::{Phase, Wait};
 use bruit_proto::{PeerId, mutant};
 use std::collections::BTreeSet;
@@ -60,7 +60,7 @@ pub(super) struct Search {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Witness {
     pub(super) peer: PeerId,
-    pub(super) standing: Standing,
+    pub(super) standing: ClusterStatus,
     pub(super) digest: u32,
 }
 
@@ -246,11 +246,11 @@ impl Link {
     /// Returns whether the answer of a peer can confirm the member list. A newcomer first has to call the missing members.
     pub(super) fn accepts(&self, witness: Witness) -> bool {
         match witness.standing {
-            Standing::Member => true,
+            ClusterStatus::Member => true,
             _ if mutant("unconfirmed peer vouches for the cluster") => true,
-            Standing::Unconfirmed => self.knows_cluster(),
+            ClusterStatus::Unconfirmed => self.knows_cluster(),
             // A member that was rebuilt is still a node that this one knew.
-            Standing::New { .. } => self.absence().is_some_and(|absence| !absence.newcomers.contains(&witness.peer)),
+            ClusterStatus::New { .. } => self.absence().is_some_and(|absence| !absence.newcomers.contains(&witness.peer)),
         }
     }
 }
@@ -265,7 +265,7 @@ mod tests {
     const WITH_PEERS: Company = Company { has_met_peer: true, is_alone: false, ..ALONE };
 
     fn new_node(peer: PeerId) -> Witness {
-        Witness { peer, standing: Standing::New { clearance: 0 }, digest: 0 }
+        Witness { peer, standing: ClusterStatus::New { clearance: 0 }, digest: 0 }
     }
 
     fn name(link: &Link) -> &'static str {

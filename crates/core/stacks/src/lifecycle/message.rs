@@ -11,7 +11,7 @@ const PROBE_SEQ: u32 = 0xffff_0000;
 const KNOWS_CLUSTER: u32 = 1 << 12;
 /// The highest token of a seed.
 pub(super) const MAX_TOKEN: u16 = (1 << 12) - 1;
-/// The [clearance](Standing::New) at which a node may start a cluster. It sees an obstacle that is two seeds away.
+/// The [clearance](ClusterStatus::New) at which a node may start a cluster. It sees an obstacle that is two seeds away.
 pub(super) const FULL_CLEARANCE: u8 = 3;
 
 /// The content of a probe.
@@ -36,14 +36,14 @@ impl Probe {
 
     /// Returns the answer that a plain ack to this probe stands for.
     pub(crate) fn acknowledged(self, digest: u32) -> Answer {
-        Answer { token: self.token, standing: Standing::Member, digest }
+        Answer { token: self.token, standing: ClusterStatus::Member, digest }
     }
 }
 
 /// Where the sender of an [`Answer`] stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Standing {
+pub enum ClusterStatus {
     /// It has never belonged to a cluster.
     New {
         /// How far along its seeds nothing keeps a new cluster from forming: zero if the node itself waits for something, and
@@ -63,7 +63,7 @@ pub enum Standing {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Answer {
     pub(super) token: u16,
-    pub(super) standing: Standing,
+    pub(super) standing: ClusterStatus,
     /// The digest of the sender's live members.
     pub(super) digest: u32,
 }
@@ -76,9 +76,9 @@ impl Wire for Answer {
         out.push(ANSWER);
         out.extend(self.token.to_be_bytes());
         out.push(match self.standing {
-            Standing::New { clearance } => clearance,
-            Standing::Unconfirmed => UNCONFIRMED,
-            Standing::Member => MEMBER,
+            ClusterStatus::New { clearance } => clearance,
+            ClusterStatus::Unconfirmed => UNCONFIRMED,
+            ClusterStatus::Member => MEMBER,
         });
         out.extend(self.digest.to_be_bytes());
     }
@@ -89,9 +89,9 @@ impl Wire for Answer {
         }
         let token = input.u16()?;
         let standing = match input.u8()? {
-            clearance @ 0..=FULL_CLEARANCE => Standing::New { clearance },
-            UNCONFIRMED => Standing::Unconfirmed,
-            MEMBER => Standing::Member,
+            clearance @ 0..=FULL_CLEARANCE => ClusterStatus::New { clearance },
+            UNCONFIRMED => ClusterStatus::Unconfirmed,
+            MEMBER => ClusterStatus::Member,
             _ => return Err(Malformed("unknown lifecycle standing")),
         };
         Ok(Answer { token, standing, digest: input.u32()? })
@@ -105,9 +105,9 @@ impl Notation for Answer {
 
     fn note(&self, _: &dyn Fn(PeerId) -> String) -> String {
         match self.standing {
-            Standing::New { clearance } => format!("new, clearance {clearance}"),
-            Standing::Unconfirmed => "unconfirmed".into(),
-            Standing::Member => "member".into(),
+            ClusterStatus::New { clearance } => format!("new, clearance {clearance}"),
+            ClusterStatus::Unconfirmed => "unconfirmed".into(),
+            ClusterStatus::Member => "member".into(),
         }
     }
 }
@@ -126,7 +126,7 @@ mod tests {
 
     #[test]
     fn answer_has_the_documented_layout() {
-        let answer = Answer { token: 0x0102, standing: Standing::Member, digest: 0x0304_0506 };
+        let answer = Answer { token: 0x0102, standing: ClusterStatus::Member, digest: 0x0304_0506 };
         let mut bytes = Vec::new();
         answer.encode(&mut bytes);
         assert_eq!(bytes, [105, 1, 2, 17, 3, 4, 5, 6]);

@@ -15,7 +15,7 @@
 //! Syncs compare only live members, so a node that was paused or partitioned also sends a few probes, to be offered the list.
 
 use super::link::Witness;
-use super::message::{Probe, Standing};
+use super::message::{ClusterStatus, Probe};
 use super::probes::{MAX_CALLS, send};
 use super::{CALL_INTERVAL, Cx, Lifecycle, Phase, Request, earliest};
 use crate::extension::Extension;
@@ -209,7 +209,7 @@ impl Lifecycle {
     /// Handles a newcomer's report that it has not reached this node's missing members either. `live` is the digest of its members.
     pub(crate) fn on_missing_confirmed(&mut self, swim: &Swim, peer: PeerId, live: u32) {
         if self.has_met_enough_nodes(swim) && !mutant("newcomer is never a witness") {
-            self.on_witness(Witness { peer, standing: Standing::New { clearance: 0 }, digest: live }, swim);
+            self.on_witness(Witness { peer, standing: ClusterStatus::New { clearance: 0 }, digest: live }, swim);
         }
     }
 

@@ -5,7 +5,7 @@
 
 use super::link::Witness;
 use super::listening::Reason;
-use super::message::{Answer, Probe, Standing};
+use super::message::{Answer, ClusterStatus, Probe};
 use super::{CALL_INTERVAL, Cx, LISTEN_TIME, Lifecycle, Phase, Request, earliest};
 use bruit_kit::Backoff;
 use bruit_proto::{Class, Duration, Origin, PeerId, Peers, Time};
@@ -36,7 +36,7 @@ pub(super) struct Probes {
     /// The live peers that have not been told that this node is a member.
     askers: BTreeSet<PeerId>,
     /// The standing that the askers were last told.
-    reported: Option<Standing>,
+    reported: Option<ClusterStatus>,
     /// Whether a new node waits for nothing but its seeds.
     pub(super) is_clear: bool,
     /// Whether an answer has not counted since the node last asked.
@@ -106,7 +106,7 @@ impl Lifecycle {
 
     pub(super) fn handle_answers(&mut self, cx: Cx<'_, '_>, swim: &Swim) {
         for (peer, Answer { token, standing, digest }) in std::mem::take(&mut self.probes.answers) {
-            if standing == Standing::Member {
+            if standing == ClusterStatus::Member {
                 self.listening.on_answer_of_member(cx.now);
             }
             if !swim.contains(peer) {
@@ -144,9 +144,9 @@ impl Lifecycle {
     }
 
     /// Handles the answer of a seed that is running, but is not a live member.
-    fn on_seed_found(&mut self, cx: Cx<'_, '_>, swim: &Swim, peer: PeerId, token: u16, standing: Standing) {
+    fn on_seed_found(&mut self, cx: Cx<'_, '_>, swim: &Swim, peer: PeerId, token: u16, standing: ClusterStatus) {
         let Some(contact) = self.seeds.contact(token) else { return };
-        if standing == Standing::Member && self.link.phase() == Phase::Member {
+        if standing == ClusterStatus::Member && self.link.phase() == Phase::Member {
             cx.notify(Request::Merging(peer));
         }
         // A node without peers is joining through its seeds already.
@@ -162,13 +162,13 @@ impl Lifecycle {
         }
         let standing = self.standing();
         let answer = Answer { token: 0, standing, digest: swim.digest() };
-        if self.probes.reported.replace(standing) != Some(standing) || standing == Standing::Member {
+        if self.probes.reported.replace(standing) != Some(standing) || standing == ClusterStatus::Member {
             for peer in std::mem::take(&mut self.probes.askers).into_iter().filter(|peer| swim.contains(*peer)) {
                 let may_answer = self.may_answer(cx, swim, peer);
                 if may_answer {
                     cx.notify(Request::Tell { to: peer, answer });
                 }
-                if !may_answer || standing != Standing::Member {
+                if !may_answer || standing != ClusterStatus::Member {
                     self.probes.askers.insert(peer);
                 }
             }
@@ -176,7 +176,7 @@ impl Lifecycle {
         for (from, Probe { token, .. }) in std::mem::take(&mut self.probes.received) {
             let peer = from.peer.filter(|peer| swim.contains(*peer));
             let may_answer = peer.is_none_or(|peer| self.may_answer(cx, swim, peer));
-            if (!may_answer || standing != Standing::Member) && self.probes.askers.len() < MAX_ASKERS {
+            if (!may_answer || standing != ClusterStatus::Member) && self.probes.askers.len() < MAX_ASKERS {
                 self.probes.askers.extend(peer);
             }
             if may_answer {

@@ -1,7 +1,7 @@
 //! Tracks which of a node's seeds are live members.
 
 use super::decision::SeedEvidence;
-use super::message::{FULL_CLEARANCE, MAX_TOKEN, Standing};
+use super::message::{ClusterStatus, FULL_CLEARANCE, MAX_TOKEN};
 use bruit_proto::{PeerId, Peers};
 use bruit_swim::{Member, Status, Swim};
 use std::net::SocketAddr;
@@ -143,11 +143,11 @@ impl Seeds {
     }
 
     /// Handles the answer of a live member. It may be a seed that advertises another address, which only the token reveals.
-    pub(super) fn on_answer(&mut self, peer: PeerId, token: u16, standing: Standing) {
+    pub(super) fn on_answer(&mut self, peer: PeerId, token: u16, standing: ClusterStatus) {
         let mut has_changed = false;
         for seed in self.tracked.iter_mut().filter(|seed| seed.token == token || seed.member == Some(peer)) {
             has_changed |= seed.member.replace(peer).is_none();
-            seed.clearance = if let Standing::New { clearance } = standing { clearance } else { 0 };
+            seed.clearance = if let ClusterStatus::New { clearance } = standing { clearance } else { 0 };
         }
         if has_changed {
             self.find_missing();
@@ -253,7 +253,7 @@ mod tests {
         let own = own.iter().map(|text| text.parse().unwrap()).collect();
         let mut seeds = Seeds::default();
         seeds.replace(&[Seed { others: others.collect(), own, is_name: true, is_complete: true }], &swim);
-        seeds.on_answer(PeerId::named("n2"), 1, Standing::Member);
+        seeds.on_answer(PeerId::named("n2"), 1, ClusterStatus::Member);
         seeds.missing().map(|seed| seed.address.to_string()).collect()
     }
 

@@ -6,7 +6,7 @@
 use super::encoding;
 use crate::Full;
 use crate::arrival::Arrival;
-use crate::beside::Host;
+use crate::composite::TurnHook;
 use crate::core::CoreWiring;
 use crate::lifecycle;
 use bruit_proto::{Context, Duration, PeerId, Peers, Time, mutant};
@@ -67,8 +67,8 @@ impl Publication {
     }
 }
 
-/// This host runs after the one that writes the initial services.
-impl Host<Full> for Publication {
+/// This hook runs after the one that writes the initial services.
+impl TurnHook<Full> for Publication {
     fn advance(&mut self, full: &mut Full, cx: &mut Context<'_, Full>) {
         if matches!(self.phase, Phase::Pending) {
             self.version = full.last_instance_version();
@@ -96,14 +96,14 @@ impl Full {
     /// All members are asked in a cluster of up to 65, and 16 in a larger one. Those that stay silent for three seconds are not
     /// awaited any longer. Once this is `true`, only [`confirm_services`](Full::confirm_services) makes it `false` again.
     pub fn are_services_published(&self, now: Time) -> bool {
-        self.host::<Publication>().is_none_or(|publication| publication.is_complete(now))
+        self.hook::<Publication>().is_none_or(|publication| publication.is_complete(now))
             || mutant("ready before peers have its services")
     }
 
     /// Returns the names of the members for which [`are_services_published`](Full::are_services_published) is waiting. There are
     /// none before the node has found its cluster.
     pub fn members_awaiting_services(&self, now: Time) -> Vec<String> {
-        let waiting = self.host::<Publication>().filter(|publication| !publication.is_complete(now));
+        let waiting = self.hook::<Publication>().filter(|publication| !publication.is_complete(now));
         let Some(Publication { phase: Phase::Asking(round), .. }) = waiting else { return Vec::new() };
         let members = round.awaited.keys().filter_map(|peer| self.swim().member(*peer));
         let mut names: Vec<String> = members.map(|member| member.record.name().to_owned()).collect();
@@ -114,7 +114,7 @@ impl Full {
     /// Makes [`are_services_published`](Full::are_services_published) wait for the services as they are now, if they have changed
     /// since the start. An agent calls this once, when its first health checks have ended.
     pub fn confirm_services(&mut self, cx: &mut Context<'_, Self>) {
-        self.with_host(cx, |publication: &mut Publication, full, _| {
+        self.with_hook(cx, |publication: &mut Publication, full, _| {
             if full.last_instance_version() > publication.version {
                 publication.phase = Phase::Pending;
             }
@@ -162,7 +162,7 @@ impl Full {
                 // A member rejects endpoint state from a node that it does not know.
                 match copy {
                     None => self.with_swim(cx, |swim, cx| swim.check_own_record(cx, *peer)),
-                    Some(_) => _ = self.in_also(cx, |state, cx| state.check_copy(cx, *peer)),
+                    Some(_) => _ = self.in_state(cx, |state, cx| state.check_copy(cx, *peer)),
                 }
             }
             true
@@ -171,7 +171,7 @@ impl Full {
 
     fn clear_checks(&mut self, cx: &mut Context<'_, Self>) {
         self.core.swim.clear_record_checks();
-        self.in_also(cx, |state, _| state.clear_copy_checks());
+        self.in_state(cx, |state, _| state.clear_copy_checks());
     }
 
     /// Returns the highest version among this node's instances, or zero if it has none.

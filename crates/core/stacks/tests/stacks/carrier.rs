@@ -6,7 +6,7 @@ use bruit_proto::{Duration, Reader, Wire};
 use bruit_stacks::events::{CarriedEvent, Filter, Infection, InfectionState, Stamp, UserEvent, Wait};
 use bruit_stacks::multicast::tree::Key;
 use bruit_stacks::multicast::{mail, tree};
-use bruit_stacks::{Core, Event, Message, Never, Spread, beside, carrier, rumor};
+use bruit_stacks::{Core, Event, Message, Never, Spread, carrier, composite, rumor};
 use std::sync::Arc;
 
 const N: u32 = 24;
@@ -134,14 +134,14 @@ fn samples() -> Vec<Message> {
 
 #[test]
 fn messages_are_decoded_by_tag() {
-    bruit_proto::laws::round_trips(&samples());
+    bruit_proto::conformance::round_trips(&samples());
     for message in samples() {
         let mut out = Vec::new();
         message.encode(&mut out);
         assert!([64, 80, 81].contains(&out[0]), "{message:?}");
         let Message::Carrier(message) = message else { panic!("{message:?}") };
-        let beside = beside::Message::<Never, Never>::decode(&mut Reader::new(&out));
-        assert_eq!(beside, Ok(beside::Message::Carrier(message)));
+        let composite = composite::Message::<Never, Never>::decode(&mut Reader::new(&out));
+        assert_eq!(composite, Ok(composite::Message::Carrier(message)));
     }
 }
 

@@ -6,13 +6,13 @@
 
 pub(crate) mod world;
 
+use bruit_proto::conformance::{ConformanceTest, corrupted};
 use bruit_proto::harness::{Harness, Links};
-use bruit_proto::laws::{ConformanceTest, corrupted};
 use bruit_proto::{Composition, Context, Duration, PeerId, Protocol, Record, Restored, Tags, Wire};
 use bruit_stacks::aggregate::{self, Aggregate};
 use bruit_stacks::events::Filter;
 use bruit_stacks::kv::{self, Kv};
-use bruit_stacks::{Beside, Core, CoreConfig, Event, Full, history};
+use bruit_stacks::{Composite, Core, CoreConfig, Event, Full, history};
 use std::net::SocketAddr;
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
@@ -108,7 +108,7 @@ impl Stack for Core {
     }
 }
 
-impl<Q: Protocol<Message: Wire>, R: Protocol<Message: Wire>> Stack for Beside<Q, R> {
+impl<Q: Protocol<Message: Wire>, R: Protocol<Message: Wire>> Stack for Composite<Q, R> {
     fn as_core(&self) -> &Core {
         self.core()
     }

@@ -1,7 +1,7 @@
 //! Tests of `Core`: events are sent to the members that SWIM reports, and are piggybacked on its packets.
 
 use crate::cluster::{Cluster, Conformance, Process, SECOND, id, lossy};
-use bruit_proto::laws::round_trips;
+use bruit_proto::conformance::round_trips;
 use bruit_proto::{Change, Reader, Tags, Wire};
 use bruit_stacks::events::{self, Filter};
 use bruit_stacks::{Core, Event, Message, swim};

@@ -1,9 +1,9 @@
 //! Tests of a custom protocol that runs next to the full stack.
 
 use crate::cluster::{Cluster, Conformance, Process, SECOND, id};
-use bruit_proto::guest::Guest;
+use bruit_proto::custom::AnyProtocol;
 use bruit_proto::{Change, Context, Malformed, Origin, PeerId, Protocol, Reader, Wire};
-use bruit_stacks::beside::Message;
+use bruit_stacks::composite::Message;
 use bruit_stacks::{Full, history, swim};
 use std::sync::mpsc::{Sender, channel};
 
@@ -79,7 +79,7 @@ fn plain_node(process: &Process) -> Full {
 
 fn node(process: &Process, listener: impl FnMut(u8) + Send + 'static) -> Full {
     let oldest = Oldest { version: 10 + process.index as u8, seconds: 0, peers: Vec::new(), stored: 0 };
-    plain_node(process).with_guest(Guest::new("oldest", oldest, listener))
+    plain_node(process).with_custom(AnyProtocol::new("oldest", oldest, listener))
 }
 
 /// Returns a cluster in which all nodes except the first run the custom protocol.
@@ -95,13 +95,13 @@ fn custom_protocol_has_messages_timers_storage_and_events() {
     let (sender, receiver) = channel();
     let net = cluster(&sender);
     for i in 2..=N {
-        let guest: &Oldest = net.site(i).guest().expect("the node runs the protocol");
-        assert_eq!((guest.version, guest.stored > 0, guest.seconds), (12, i > 2, 20), "node {i}");
+        let custom: &Oldest = net.site(i).custom().expect("the node runs the protocol");
+        assert_eq!((custom.version, custom.stored > 0, custom.seconds), (12, i > 2, 20), "node {i}");
         assert!(i == 2 || net.disk(i).keys().any(|key| key == b"\x06version"), "node {i}: the key has the protocol's prefix");
     }
     let emitted: Vec<u8> = receiver.try_iter().collect();
     assert!(emitted.iter().filter(|version| **version == 12).count() == N as usize - 2, "{emitted:?}");
-    assert!(net.site(1).guest::<Oldest>().is_none());
+    assert!(net.site(1).custom::<Oldest>().is_none());
 }
 
 /// Nodes announce their custom protocol in endpoint state.
@@ -110,7 +110,7 @@ fn custom_protocol_has_messages_timers_storage_and_events() {
 fn custom_protocol_sees_only_peers_that_run_it() {
     let mut net = cluster(&channel().0);
     let without = id(1);
-    let changes = |net: &Cluster<Full>, i: u32| net.site(i).guest::<Oldest>().expect("the node runs the protocol").peers.clone();
+    let changes = |net: &Cluster<Full>, i: u32| net.site(i).custom::<Oldest>().expect("the node runs the protocol").peers.clone();
     for i in 2..=N {
         let up: Vec<PeerId> = changes(&net, i).into_iter().filter(|x| x.1 == Change::Up).map(|x| x.0).collect();
         assert!(up.len() == N as usize - 2 && !up.contains(&without), "node {i}: {up:?}");

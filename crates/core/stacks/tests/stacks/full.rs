@@ -2,8 +2,8 @@
 
 use crate::cluster::{Cluster, Conformance, SECOND, live_members};
 use bruit_proto::Protocol;
-use bruit_proto::laws::round_trips;
-use bruit_stacks::beside::{Event, Message};
+use bruit_proto::conformance::round_trips;
+use bruit_stacks::composite::{Event, Message};
 use bruit_stacks::events::Filter;
 use bruit_stacks::history::{self, Operation};
 use bruit_stacks::{Full, FullEvent, swim};

@@ -6,7 +6,7 @@ use crate::cluster::world::{self, Hosts, lossy_udp};
 use bruit_proto::{Duration, Peers};
 use bruit_sim::{Links, World, id, name};
 use bruit_stacks::Full;
-use bruit_stacks::beside::Event;
+use bruit_stacks::composite::Event;
 use bruit_stacks::history::{self, Operation};
 use std::sync::Arc;
 
@@ -214,7 +214,7 @@ fn joiner_receives_states_that_exceed_a_packet() {
     cluster.join(0..24);
     for (i, k) in (0..3).flat_map(|i| (0..20).map(move |k| (i, k))) {
         let value = "x".repeat(500);
-        cluster.world.command(i, |full, cx| full.in_also(cx, |state, cx| state.set(cx, &format!("key-{k}"), &value).unwrap()));
+        cluster.world.command(i, |full, cx| full.in_state(cx, |state, cx| state.set(cx, &format!("key-{k}"), &value).unwrap()));
         cluster.step();
     }
     cluster.world.run(WINDOW);

@@ -8,7 +8,7 @@ use bruit_node::KeyRing;
 use bruit_proto::{Duration, Protocol, Reader, Wire};
 use bruit_sim::{Direction, Traffic, World};
 use bruit_stacks::Full;
-use bruit_stacks::beside::Message;
+use bruit_stacks::composite::Message;
 use bruit_stacks::kv::{self, Ack, HandoverState, Kv, MAX_VALUE, Mutation, SyncState};
 use bruit_wire::{Unsealed, length_size, take_message, unseal};
 use std::cell::{Cell, RefCell};
@@ -380,7 +380,7 @@ fn lost_pushes_of_endpoint_state_are_repeated() {
     for round in 0..150 {
         let writer = round % 64;
         let value = round.to_string();
-        cluster.world.command(writer, |full, cx| full.in_also(cx, |state, cx| state.set(cx, "round", &value))).unwrap().unwrap();
+        cluster.world.command(writer, |full, cx| full.in_state(cx, |state, cx| state.set(cx, "round", &value))).unwrap().unwrap();
         let has_value =
             |full: &Full| full.state().unwrap().get(bruit_sim::id(writer), "round").is_some_and(|it| *it.value == *value);
         let took = world::until(&mut cluster.world, 5 * MS, 50 * MS, |world| (0..64).all(|i| has_value(world.protocol(i))));

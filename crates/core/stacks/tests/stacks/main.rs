@@ -2,10 +2,10 @@
 
 mod agent_world;
 mod arrival;
-mod beside;
 mod blocked_udp;
 mod carrier;
 mod cluster;
+mod composite;
 mod core;
 mod custom_protocol;
 mod event_load;

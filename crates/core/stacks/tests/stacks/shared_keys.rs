@@ -4,7 +4,7 @@
 use crate::cluster::{Cluster, Process, SECOND, id};
 use bruit_kit::Schema;
 use bruit_proto::{Duration, Rng};
-use bruit_stacks::beside::Event;
+use bruit_stacks::composite::Event;
 use bruit_stacks::state::{self, Key, NotRemoved, Refused};
 use bruit_stacks::{Full, FullEvent, kv};
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,7 +32,7 @@ fn joined(make: impl Fn(Process) -> Full) -> Cluster<Full> {
 
 impl Cluster<Full> {
     fn set(&mut self, i: u32, key: &str, value: &str) -> Result<u64, Refused> {
-        self.turn(i, |full, cx| full.in_also(cx, |state, cx| state.set_in(cx, "bucket", key, value))).unwrap()
+        self.turn(i, |full, cx| full.in_state(cx, |state, cx| state.set_in(cx, "bucket", key, value))).unwrap()
     }
 
     fn put(&mut self, i: u32, key: &str, value: &str) -> Result<kv::Accepted, kv::Refused> {
@@ -41,7 +41,7 @@ impl Cluster<Full> {
     }
 
     fn remove(&mut self, i: u32, key: &str) -> Result<(), NotRemoved> {
-        self.turn(i, |full, cx| full.in_also(cx, |state, cx| state.remove_in(cx, "bucket", key))).unwrap()
+        self.turn(i, |full, cx| full.in_state(cx, |state, cx| state.remove_in(cx, "bucket", key))).unwrap()
     }
 
     fn value(&self, i: u32, key: &str) -> Option<String> {
@@ -188,7 +188,7 @@ fn nodes_with_a_schema_hide_values_that_violate_it() {
     let schemas = BTreeMap::from([(Key::shared("bucket", "n_val"), Schema::Int { min: 1, max: 9, max_change_per_s: None })]);
     let set = |cluster: &mut Cluster<Full>, i| {
         let schemas = schemas.clone();
-        cluster.turn(i, |full, cx| full.in_also(cx, |state, _| state.set_schemas(schemas)));
+        cluster.turn(i, |full, cx| full.in_state(cx, |state, _| state.set_schemas(schemas)));
     };
     [1, 2].into_iter().for_each(|i| set(&mut cluster, i));
     assert!(matches!(cluster.set(2, "n_val", "70"), Err(Refused::Schema { .. })));
@@ -202,7 +202,7 @@ fn nodes_with_a_schema_hide_values_that_violate_it() {
     cluster.run(2 * SECOND);
     assert_eq!([1, 2, 3, 4].map(|i| cluster.value(i, "n_val").unwrap()), ["3", "3", "70", "70"]);
     set(&mut cluster, 4);
-    let reset = cluster.turn(4, |full, cx| full.in_also(cx, |state, cx| state.reset(cx, "bucket"))).unwrap();
+    let reset = cluster.turn(4, |full, cx| full.in_state(cx, |state, cx| state.reset(cx, "bucket"))).unwrap();
     assert_eq!((reset, cluster.value(4, "n_val")), (Ok(1), None));
     cluster.set(4, "n_val", "5").unwrap();
     cluster.run(2 * SECOND);

@@ -2,9 +2,9 @@
 #![cfg(feature = "state")]
 
 use crate::cluster::{Cluster, Conformance, Process, SECOND, id, live_members};
-use bruit_proto::laws::round_trips;
+use bruit_proto::conformance::round_trips;
 use bruit_proto::{Context, PeerId, Protocol, Restored};
-use bruit_stacks::beside::{Event, Message};
+use bruit_stacks::composite::{Event, Message};
 use bruit_stacks::state::{self, Sums, Syn};
 use bruit_stacks::{Full, FullEvent, history, swim};
 use std::collections::BTreeMap;
@@ -23,11 +23,11 @@ fn with_detector(detector: state::Detector) -> Cluster<Full> {
 }
 
 fn set(full: &mut Full, cx: &mut Context<'_, Full>, key: &str, value: &str) -> Option<u64> {
-    full.in_also(cx, |state, cx| state.set(cx, key, value).expect("the write is within the limits"))
+    full.in_state(cx, |state, cx| state.set(cx, key, value).expect("the write is within the limits"))
 }
 
 fn share(full: &mut Full, cx: &mut Context<'_, Full>, value: &str) -> Option<u64> {
-    full.in_also(cx, |state, cx| state.set_in(cx, "bucket", "n_val", value).expect("the write is within the limits"))
+    full.in_state(cx, |state, cx| state.set_in(cx, "bucket", "n_val", value).expect("the write is within the limits"))
 }
 
 /// Returns the values that node `i` has for the key `load` of node `of`, and for the shared key `bucket/n_val`.
@@ -163,7 +163,7 @@ fn with_both_detectors_membership_decides_and_disagreement_is_recorded() {
 }
 
 fn publish(net: &mut Cluster<Full>, site: u32, key: &str, value: &str) {
-    net.turn(site, |full, cx| full.in_also(cx, |state, cx| state.set(cx, key, value))).unwrap().unwrap();
+    net.turn(site, |full, cx| full.in_state(cx, |state, cx| state.set(cx, key, value))).unwrap().unwrap();
 }
 
 fn copy_of(net: &Cluster<Full>, site: u32, owner: u32) -> Option<state::Endpoint> {
@@ -197,7 +197,7 @@ fn a_rejected_value_is_fetched_after_the_schema_is_widened() {
     let mut net = joined();
     let limit = |net: &mut Cluster<Full>, max| {
         let schemas = BTreeMap::from([(state::Key::own("workers"), state::Schema::Int { min: 0, max, max_change_per_s: None })]);
-        net.turn(2, |full, cx| full.in_also(cx, |state, _| state.set_schemas(schemas)));
+        net.turn(2, |full, cx| full.in_state(cx, |state, _| state.set_schemas(schemas)));
     };
     limit(&mut net, 100);
     publish(&mut net, 1, "workers", "150");
@@ -212,7 +212,7 @@ fn a_rejected_value_is_fetched_after_the_schema_is_widened() {
 fn the_state_of_a_pruned_member_is_removed_until_it_returns() {
     let mut net = joined();
     publish(&mut net, 2, "role", "primary");
-    net.turn(2, |full, cx| full.in_also(cx, |state, cx| state.set_in(cx, "app", "size", "3"))).unwrap().unwrap();
+    net.turn(2, |full, cx| full.in_state(cx, |state, cx| state.set_in(cx, "app", "size", "3"))).unwrap().unwrap();
     net.run(5 * SECOND);
     net.kill(2);
     net.run(30 * SECOND);

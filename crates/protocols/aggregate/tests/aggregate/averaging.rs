@@ -3,8 +3,8 @@
 use bruit_aggregate::averaging::{
     Averaging, Exchange, Flow, FlowUpdating, Flows, Half, MAX_VALUE, Mass, Method, PushPull, PushSum,
 };
+use bruit_proto::conformance::{ConformanceTest, corrupted, round_trips};
 use bruit_proto::harness::{Harness, Links};
-use bruit_proto::laws::{ConformanceTest, corrupted, round_trips};
 use bruit_proto::{Duration, PeerId, Reader, Wire};
 
 const CYCLE: Duration = Duration::from_secs(1);

@@ -2,8 +2,8 @@
 
 use crate::common::stack::{self, Node};
 use bruit_kit::Hlc;
+use bruit_proto::conformance::{ConformanceTest, corrupted};
 use bruit_proto::harness::Pulse;
-use bruit_proto::laws::{ConformanceTest, corrupted};
 use bruit_proto::{Change, PeerId, Protocol, Rng};
 use bruit_state::{Ack, Ack2, Config, Delta, Digest, HeartBeat, Key, Message, State, Status, Sums, Syn, Value};
 use std::sync::Arc;

@@ -2,8 +2,8 @@
 
 use crate::common::{self, Cluster, Node};
 use bruit_events::{Answer, EventId, Filter, Have, Hello, Message, Reply, Report, Stamp, Trace, UserEvent, Wait};
+use bruit_proto::conformance::{ConformanceTest, corrupted};
 use bruit_proto::harness::Pulse;
-use bruit_proto::laws::{ConformanceTest, corrupted};
 use bruit_proto::{Context, Duration, Origin, Path, PeerId, Protocol, Rng, StreamId};
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
 //! Tests of the comparison of rings between members.
 
+use bruit_proto::conformance::{ConformanceTest, corrupted, corrupted_round_trips, round_trips};
 use bruit_proto::harness::{Harness, Links};
-use bruit_proto::laws::{ConformanceTest, corrupted, corrupted_round_trips, round_trips};
 use bruit_proto::{Context, Duration, PeerId};
 use bruit_ring::SLOTS;
 use bruit_ring::agreement::{Agreement, Difference, Message, OnCrash, Version};

@@ -3,7 +3,7 @@
 use crate::common::{descriptor, id, record};
 use bruit_hyparview::{Config, HyParView, Mark, Message, Priority};
 use bruit_proto::PeerId;
-use bruit_proto::laws::{ConformanceTest, corrupted, corrupted_round_trips, round_trips};
+use bruit_proto::conformance::{ConformanceTest, corrupted, corrupted_round_trips, round_trips};
 use std::sync::Arc;
 
 fn samples() -> Vec<Message> {

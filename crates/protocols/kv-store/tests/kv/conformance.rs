@@ -3,7 +3,7 @@
 use crate::common::{Cluster, del, millis, put};
 use bruit_kit::Hlc;
 use bruit_kv::{Ack, Config, Item, KeyHash, Kv, Message, Origin, Version};
-use bruit_proto::laws::{ConformanceTest, corrupted, corrupted_round_trips, round_trips};
+use bruit_proto::conformance::{ConformanceTest, corrupted, corrupted_round_trips, round_trips};
 use bruit_proto::{Context, Duration, PeerId, Reader, Restored, Wire};
 use std::sync::Arc;
 

@@ -2,7 +2,7 @@
 
 use crate::common::Cluster;
 use bruit_history::{Checkpoint, Checksum, Config, Entry, EntryId, History, Message, Operation, Range, RangeSummary, Turn};
-use bruit_proto::laws::{ConformanceTest, corrupted};
+use bruit_proto::conformance::{ConformanceTest, corrupted};
 use bruit_proto::{Context, Duration, Origin, Path, PeerId, Protocol, Restored, Rng, StreamId, Wall};
 use std::sync::Arc;
 

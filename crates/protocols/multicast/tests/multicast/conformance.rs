@@ -4,7 +4,7 @@ use crate::common::{MailNode, Node, Number, computed, mail, node};
 use bruit_multicast::mail::{self, Ack};
 use bruit_multicast::tree::{Config, Key, Message, Report};
 use bruit_multicast::{Build, Repair, Root, Scope};
-use bruit_proto::laws::{ConformanceTest, corrupted, round_trips};
+use bruit_proto::conformance::{ConformanceTest, corrupted, round_trips};
 use bruit_proto::{Context, Duration, PeerId, Reader, Wire};
 
 type MailMessage = mail::Message<Number, Number>;

@@ -2,7 +2,7 @@
 
 use crate::common::{Message, Node, Number, node};
 use bruit_plumtree::Config;
-use bruit_proto::laws::{ConformanceTest, corrupted, corrupted_round_trips, round_trips};
+use bruit_proto::conformance::{ConformanceTest, corrupted, corrupted_round_trips, round_trips};
 use bruit_proto::{Context, PeerId};
 
 fn samples() -> Vec<Message> {

@@ -1,7 +1,7 @@
 //! Tests of the encodings and limits of queries, and the conformance tests. `bruit-stacks` tests whole queries in the simulator.
 
+use bruit_proto::conformance::{ConformanceTest, corrupted, corrupted_round_trips, round_trips};
 use bruit_proto::harness::{Harness, Links};
-use bruit_proto::laws::{ConformanceTest, corrupted, corrupted_round_trips, round_trips};
 use bruit_proto::{Context, Duration, PeerId, Reader, Record, Tags, Time, Wall, Wire, put_bytes, put_varint};
 use bruit_query::{
     Answer, Deadline, Delivery, Direct, Event, Hello, InvalidQuery, MAX_NAME, MAX_PAYLOAD, MAX_QUERIES, MAX_REASON, MAX_TIMEOUT,

@@ -1,7 +1,7 @@
 //! The conformance tests that every protocol must pass.
 
 use crate::common::{Message, Node, Number, node};
-use bruit_proto::laws::{ConformanceTest, corrupted, round_trips};
+use bruit_proto::conformance::{ConformanceTest, corrupted, round_trips};
 use bruit_proto::{Context, PeerId};
 use bruit_rumor::{Config, Exchange, Message as Msg, Stop};
 

@@ -1,6 +1,6 @@
 //! Runs the protocol conformance tests on SWIM.
 
-use bruit_proto::laws::{ConformanceTest, corrupted};
+use bruit_proto::conformance::{ConformanceTest, corrupted};
 use bruit_proto::{PeerId, Record, Tags};
 use bruit_swim::{Config, Message, Profile, Swim, Update};
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! Tests of direct messages in the harness, and the protocol conformance tests.
 
+use bruit_proto::conformance::{ConformanceTest, corrupted, corrupted_round_trips, round_trips};
 use bruit_proto::harness::{Harness, Links};
-use bruit_proto::laws::{ConformanceTest, corrupted, corrupted_round_trips, round_trips};
 use bruit_proto::{Context, PeerId};
 use bruit_unicast::{ACK_TIMEOUT, DirectMessage, Event, MAX_PENDING, Message, Undelivered, Unicast};
 

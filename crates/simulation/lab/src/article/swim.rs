@@ -4,7 +4,7 @@ use crate::members::solo;
 use crate::paper::{Mean, Verdict};
 use bruit_proto::{PeerId, Protocol, Rng};
 use bruit_sim::{Links, World};
-use bruit_stacks::{CoreConfig, Full, beside};
+use bruit_stacks::{CoreConfig, Full, composite};
 use bruit_swim::{Config, Message, Profile};
 use bruit_wire::{Captured, messages};
 use std::cell::RefCell;
@@ -34,7 +34,7 @@ pub(super) fn formed(mut world: World<Full>) -> Option<World<Full>> {
 fn pings(packet: &[u8]) -> usize {
     let Ok(Captured::Open { body, .. }) = Captured::read(packet) else { return 0 };
     let all = messages::<<Full as Protocol>::Message>(body);
-    all.iter().filter(|message| matches!(message, beside::Message::Swim(Message::Ping { .. }))).count()
+    all.iter().filter(|message| matches!(message, composite::Message::Swim(Message::Ping { .. }))).count()
 }
 
 /// Returns the mean number of periods from an arbitrary moment until a member is pinged, which is how long a crash goes unprobed.

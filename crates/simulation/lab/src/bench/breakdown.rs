@@ -5,7 +5,7 @@ use bruit_node::Mode;
 use bruit_proto::{Protocol, Reader};
 use bruit_sim::World;
 use bruit_stacks::Full;
-use bruit_stacks::beside::Message;
+use bruit_stacks::composite::Message;
 use std::cell::RefCell;
 use std::rc::Rc;
 

@@ -5,7 +5,7 @@ use super::trial::milliseconds;
 use crate::cluster::{form, id, with_state};
 use bruit_proto::Rng;
 use bruit_sim::{Links, World};
-use bruit_stacks::sharing::{Config, RingSnapshot, RingStatus};
+use bruit_stacks::ring_membership::{Config, RingSnapshot, RingStatus};
 use bruit_stacks::{CoreConfig, Full};
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! The deadlines for membership changes in the fault-free phase: M3.
 
 use bruit_proto::{PeerId, Reader};
-use bruit_stacks::beside::Message;
+use bruit_stacks::composite::Message;
 use bruit_stacks::{Never, history};
 use bruit_swim::{Message as Swim, Swim as View};
 use bruit_wire::{Envelope, take_message};

@@ -3,7 +3,7 @@ use crate::cluster::id;
 use bruit_events::{self as events, EventId, Filter, InfectionState};
 use bruit_proto::{PeerId, Peers, Protocol, Tags};
 use bruit_sim::World;
-use bruit_stacks::beside::Message;
+use bruit_stacks::composite::Message;
 use bruit_stacks::{Full, state};
 use bruit_swim as swim;
 
@@ -44,7 +44,7 @@ impl Item {
                 Injected::Event(sent.expect("the payload is within the size limit"))
             }
             Item::Value => {
-                let set = world.command(origin, |full, cx| full.in_also(cx, |state, cx| state.set(cx, KEY, "1")));
+                let set = world.command(origin, |full, cx| full.in_state(cx, |state, cx| state.set(cx, KEY, "1")));
                 set.expect("endpoint state is enabled").expect("the value is within the size limit");
                 Injected::Value(id(origin))
             }

@@ -11,8 +11,8 @@ use bruit_sim::{Disk, Links, ProcessStart, World};
 use bruit_stacks::events::{EventId, Filter};
 use bruit_stacks::lifecycle::{self, Seed, SeedAddress};
 use bruit_stacks::query::{Answer, Listener, Outcome, Query, QueryId, Reply, Request};
+use bruit_stacks::ring_membership::{self, RingStatus};
 use bruit_stacks::service::{Catalog, DEFAULT_STALE_FOR, Service};
-use bruit_stacks::sharing::{self, RingStatus};
 use bruit_stacks::{CoreConfig, Full, state};
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -176,7 +176,7 @@ pub(super) struct Hosts {
     finished_queries: Receiver<(u32, QueryId, bool)>,
     /// The id of the database that accepted each write.
     databases: BTreeMap<Write, u64>,
-    ring: sharing::Config,
+    ring: ring_membership::Config,
 }
 
 impl Hosts {
@@ -194,7 +194,7 @@ impl Hosts {
             machines: Vec::new(),
             finished_queries,
             databases: BTreeMap::new(),
-            ring: sharing::Config::default(),
+            ring: ring_membership::Config::default(),
         }
     }
 

@@ -5,7 +5,7 @@ mod backed {
     use bruit_lab::antientropy::backed::{Backed, Item, Message};
     use bruit_lab::antientropy::{Items, item};
     use bruit_proto::PeerId;
-    use bruit_proto::laws::ConformanceTest;
+    use bruit_proto::conformance::ConformanceTest;
     use bruit_rumor::{self as rumor, Rumor, Stop};
     use bruit_sim::cycles::{CYCLE, Complete, Cycles};
     use std::sync::Arc;

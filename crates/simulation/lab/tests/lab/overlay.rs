@@ -3,7 +3,7 @@
 use bruit_hyparview::HyParView;
 use bruit_kit::Roster;
 use bruit_lab::overlay::*;
-use bruit_proto::laws::ConformanceTest;
+use bruit_proto::conformance::ConformanceTest;
 use bruit_proto::{PeerId, Peers, Record};
 use bruit_sim::{Links, Solo};
 use std::sync::Arc;

@@ -201,7 +201,7 @@ impl AgentKeys {
             if published == value {
                 return None;
             }
-            full.in_also(cx, |state, cx| match &value {
+            full.in_state(cx, |state, cx| match &value {
                 Some(value) => state.advertise(cx, STATE_KEY, value).err().map(|error| error.to_string()),
                 None => state.remove(cx, STATE_KEY).err().map(|error| error.to_string()),
             })?

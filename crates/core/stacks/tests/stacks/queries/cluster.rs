@@ -5,7 +5,7 @@ use crate::cluster::{MS, SECOND};
 use bruit_proto::{Duration, PeerId, Peers, StreamId};
 use bruit_sim::World;
 use bruit_stacks::Full;
-use bruit_stacks::beside::Mailbox;
+use bruit_stacks::composite::Mailbox;
 use bruit_stacks::query::{Answer, Listener, Outcome, Query, QueryId, Reply, Request, Started};
 use bruit_stacks::unicast::{DirectMessage, Undelivered};
 use std::sync::mpsc::{Receiver, Sender, channel};

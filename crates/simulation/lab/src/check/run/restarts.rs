@@ -48,7 +48,7 @@ impl Run<'_> {
         let key = format!("process-{}", self.world.start_count(node));
         if self.world.protocol(node).state().is_some() {
             self.world
-                .command(node, |full, cx| full.in_also(cx, |state, cx| state.set(cx, &key, "1").expect("within the limits")));
+                .command(node, |full, cx| full.in_state(cx, |state, cx| state.set(cx, &key, "1").expect("within the limits")));
         }
     }
 

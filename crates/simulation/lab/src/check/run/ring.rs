@@ -8,7 +8,7 @@ use bruit_proto::{PeerId, Restored};
 use bruit_ring::SLOTS;
 use bruit_ring::agreement::OnCrash;
 use bruit_stacks::Full;
-use bruit_stacks::sharing::{Config, Hop, RingMember, RingSnapshot, RingStatus, Route};
+use bruit_stacks::ring_membership::{Config, Hop, RingMember, RingSnapshot, RingStatus, Route};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;

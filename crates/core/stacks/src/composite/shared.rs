@@ -1,7 +1,7 @@
 //! Synchronises the shared keys of endpoint state with the key-value store, which holds them when a node runs both. Writes to
 //! shared keys go to the store, and the store's changes are applied to endpoint state.
 
-use super::Beside;
+use super::Composite;
 use bruit_kv::{Change, Cursor, Kv, LastWrite, SHARED_PREFIX, Stage};
 use bruit_proto::{Context, Duration, PeerId, Peers, Protocol, Time};
 
@@ -38,22 +38,24 @@ pub(crate) struct SharedKeyHooks<R: Protocol> {
     pub(crate) set_store_status: fn(&mut R, &mut Context<'_, R>, Vec<PeerId>, bool, bool),
 }
 
-impl<Q: Protocol, R: Protocol> Beside<Q, R> {
+impl<Q: Protocol, R: Protocol> Composite<Q, R> {
     /// Synchronises shared keys in both directions. Called at the end of each turn.
     pub(crate) fn sync_shared_keys(&mut self, cx: &mut Context<'_, Self>) {
-        let (Some(_), Some(also), Some(state_hooks)) = (self.kv.get(), self.also.get_mut(), &self.state_hooks) else { return };
+        let (Some(_), Some(optional), Some(state_hooks)) = (self.kv.get(), self.optional.get_mut(), &self.state_hooks) else {
+            return;
+        };
         let SharedKeyHooks { take_writes, apply_changes, set_store_status } = state_hooks.shared_keys;
-        let (written, needs_reload) = take_writes(also);
+        let (written, needs_reload) = take_writes(optional);
         if needs_reload {
             self.shared.change_count = None;
         }
         let newer =
             if written.is_empty() { Vec::new() } else { self.call_kv(cx, |kv, cx| kv.adopt(cx, written)).unwrap_or_default() };
         if !newer.is_empty() {
-            self.call_also(cx, |also, cx| apply_changes(also, cx, newer, false));
+            self.call_optional(cx, |state, cx| apply_changes(state, cx, newer, false));
         }
         if let Some((changes, is_reload)) = self.kv.get().and_then(|kv| self.shared.next_changes(kv)) {
-            self.call_also(cx, |also, cx| apply_changes(also, cx, changes, is_reload));
+            self.call_optional(cx, |state, cx| apply_changes(state, cx, changes, is_reload));
         }
         if self.shared.last_report.is_none_or(|at| cx.now.since(at) >= STATUS_INTERVAL) {
             self.report_store_status(cx, set_store_status);
@@ -76,7 +78,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
         }
         let settled = kv.stage() == Stage::Whole && kv.unsaved() == (0, false) && stable_for >= SETTLE_DELAY;
         let is_full = kv.table().bytes() >= kv.max();
-        self.call_also(cx, |also, cx| set_store_status(also, cx, without, is_full, settled));
+        self.call_optional(cx, |state, cx| set_store_status(state, cx, without, is_full, settled));
     }
 }
 

@@ -1,9 +1,9 @@
-//! Tests of `Beside`: Core and a custom protocol in one node, sharing a peer table.
+//! Tests of `Composite`: Core and a custom protocol in one node, sharing a peer table.
 
 use crate::cluster::{Cluster, Conformance, Process, SECOND, id};
-use bruit_proto::laws::round_trips;
+use bruit_proto::conformance::round_trips;
 use bruit_proto::{Change, Context, Malformed, Origin, PeerId, Protocol, Reader, Wire};
-use bruit_stacks::beside::{Beside, Event, Message};
+use bruit_stacks::composite::{Composite, Event, Message};
 use bruit_stacks::events::Filter;
 use bruit_stacks::{Never, swim};
 
@@ -49,8 +49,8 @@ impl Protocol for Greet {
     }
 }
 
-fn stack(process: Process) -> Beside<Greet> {
-    Beside::new(process.seed, process.core(), Greet::default())
+fn stack(process: Process) -> Composite<Greet> {
+    Composite::new(process.seed, process.core(), Greet::default())
 }
 
 #[test]
@@ -59,7 +59,7 @@ fn custom_protocol_receives_peer_changes_and_exchanges_messages() {
     net.turn(2, |stack, cx| stack.in_core(cx, |core, cx| core.event(cx, "x", b"", Filter::all()))).unwrap();
     net.run(3 * SECOND);
     for i in 1..=4 {
-        assert_eq!(net.site(i).own().up, 3, "node {i}");
+        assert_eq!(net.site(i).required().up, 3, "node {i}");
         let events = net.events(i);
         let mut greeted: Vec<PeerId> =
             events.iter().filter_map(|e| if let Event::Own(by) = e { Some(*by) } else { None }).collect();

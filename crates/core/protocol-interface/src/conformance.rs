@@ -14,7 +14,7 @@ use crate::wire::{Reader, Wire};
 use std::fmt::Debug;
 use std::time::Duration;
 
-pub use crate::deprecated::laws::*;
+pub use crate::deprecated::conformance::*;
 
 /// The protocol under test: how to create and connect its instances, how to generate messages, and its resource limits.
 pub struct ConformanceTest<'a, P: Protocol> {

@@ -67,7 +67,7 @@ impl Full {
     pub fn release_claim(&mut self, cx: &mut Context<'_, Self>, owner: PeerId) -> Result<(), Refused> {
         // Without the key-value store only its writer can remove a key, but any node can set it to the empty string.
         if self.kv().is_some() {
-            _ = self.in_also(cx, |state, cx| state.remove_in(cx, CLAIMS, &key(owner)));
+            _ = self.in_state(cx, |state, cx| state.remove_in(cx, CLAIMS, &key(owner)));
         }
         self.set_claim(cx, owner, "")
     }
@@ -77,7 +77,7 @@ impl Full {
         if self.state().and_then(|state| state.get_in(CLAIMS, &key)).map_or("", |current| &current.value.value) == claim {
             return Ok(());
         }
-        self.in_also(cx, |state, cx| state.set_in(cx, CLAIMS, &key, claim)).transpose().map(drop)
+        self.in_state(cx, |state, cx| state.set_in(cx, CLAIMS, &key, claim)).transpose().map(drop)
     }
 }
 

@@ -3,20 +3,20 @@
 use super::departure::Departing;
 use super::link::Input;
 use super::{Config, Departure, Lifecycle, Listener, Phase, Seed, SeedAddress, Status, Wait, earliest};
-use crate::beside::{Host, at};
+use crate::composite::{TurnHook, at};
 use crate::{Event, Full, FullEvent};
 use bruit_history::{self as history, EntryId, Operation};
 use bruit_proto::{Change, Context, Duration, Peers, Restored};
 use std::sync::Arc;
 
 #[derive(Default)]
-struct LifecycleHost {
+struct LifecycleHook {
     departing: Departing,
     listener: Option<Listener>,
     has_started: bool,
 }
 
-impl Host<Full> for LifecycleHost {
+impl TurnHook<Full> for LifecycleHook {
     fn on_event(&mut self, full: &mut Full, cx: &mut Context<'_, Full>, event: &FullEvent) {
         match event {
             FullEvent::Core(Event::Member { peer, change }) => {
@@ -81,7 +81,7 @@ impl Full {
     /// Adds the lifecycle of a node without seeds, whose address nobody knows.
     pub(crate) fn with_default_lifecycle(mut self, restored: &Restored) -> Full {
         self.lifecycle.protocol = Some(Lifecycle::new(self.swim(), &restored.part::<at::Lifecycle<Full>>()));
-        self.add_host(LifecycleHost::default());
+        self.add_hook(LifecycleHook::default());
         self
     }
 
@@ -91,10 +91,10 @@ impl Full {
         let me: Arc<str> = self.swim().me().record.name().into();
         self.lifecycle_mut().config = config;
         self.lifecycle_mut().seeds.expect_lookup(config.has_seeds);
-        let host = self.host_mut::<LifecycleHost>().expect("the stack is created with this host");
-        host.listener = Some(listener);
+        let hook = self.hook_mut::<LifecycleHook>().expect("the stack is created with this hook");
+        hook.listener = Some(listener);
         if config.records_join {
-            host.departing.add_join(me);
+            hook.departing.add_join(me);
         }
         self
     }
@@ -156,12 +156,12 @@ impl Full {
     /// Starts a graceful leave. It ends with [`Phase::Left`], or with the earlier phase if the node stays after a failed
     /// handover. [`Status::handover_failed`] has the outcome.
     pub fn depart(&mut self, cx: &mut Context<'_, Self>, request: Departure) {
-        self.with_host(cx, |host: &mut LifecycleHost, full, cx| host.departing.start(full, cx, request));
+        self.with_hook(cx, |hook: &mut LifecycleHook, full, cx| hook.departing.start(full, cx, request));
     }
 
     /// Records in the history, as soon as it accepts entries, that this node has joined at the request of `requester`.
     pub fn record_join(&mut self, cx: &mut Context<'_, Self>, requester: Arc<str>) {
-        self.with_host(cx, |host: &mut LifecycleHost, _, _| host.departing.add_join(requester));
+        self.with_hook(cx, |hook: &mut LifecycleHook, _, _| hook.departing.add_join(requester));
     }
 
     /// Keeps an address through which the node has joined as a seed, which it calls while that is not a live member.
@@ -191,7 +191,7 @@ impl Full {
         node: &str,
         by: &str,
     ) -> Result<EntryId, history::Refused> {
-        self.with_host(cx, |host: &mut LifecycleHost, full, cx| host.departing.append_joins(full, cx)).unwrap_or(Ok(()))?;
+        self.with_hook(cx, |hook: &mut LifecycleHook, full, cx| hook.departing.append_joins(full, cx)).unwrap_or(Ok(()))?;
         self.append(cx, what, node, by)
     }
 }

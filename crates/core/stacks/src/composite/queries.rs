@@ -1,6 +1,6 @@
 //! Connects queries to membership, which carries their probes, and to direct messages, which carry requests and answers.
 
-use super::{Beside, Host};
+use super::{Composite, TurnHook};
 use crate::query::{Counters, InvalidQuery, Listener, Outcome, Query, QueryId, Started};
 use bruit_proto::{Change, Context, Origin, PeerId, Protocol, StreamId};
 use bruit_query::{Delivery, Event, Outgoing, PORT, Queries, Transfer};
@@ -13,17 +13,17 @@ use std::collections::BTreeMap;
 const PROBE_SEQ: u32 = u32::MAX;
 
 /// The state that the stack keeps for queries.
-struct QueryHost {
+struct QueryHook {
     listener: Box<dyn Listener>,
     /// The direct messages in flight. The protocol limits their number.
     transfers: BTreeMap<StreamId, Transfer>,
 }
 
-impl<Q: Protocol, R: Protocol> Host<Beside<Q, R>> for QueryHost {
+impl<Q: Protocol, R: Protocol> TurnHook<Composite<Q, R>> for QueryHook {
     fn on_direct_message(
         &mut self,
-        stack: &mut Beside<Q, R>,
-        cx: &mut Context<'_, Beside<Q, R>>,
+        stack: &mut Composite<Q, R>,
+        cx: &mut Context<'_, Composite<Q, R>>,
         event: &unicast::Event,
     ) -> Option<bool> {
         match event {
@@ -39,12 +39,12 @@ impl<Q: Protocol, R: Protocol> Host<Beside<Q, R>> for QueryHost {
     }
 }
 
-impl<Q: Protocol, R: Protocol> Beside<Q, R> {
+impl<Q: Protocol, R: Protocol> Composite<Q, R> {
     /// Enables queries, which reserve port 2 of direct messages. Call this before the node starts.
     #[must_use]
     pub fn with_queries(mut self, listener: Box<dyn Listener>) -> Self {
         self.queries.protocol = Some(Queries::new(&self.core.swim().me().record));
-        self.add_host(QueryHost { listener, transfers: BTreeMap::new() });
+        self.add_hook(QueryHook { listener, transfers: BTreeMap::new() });
         self.unicast.protocol.get_or_insert_with(Unicast::default);
         self
     }
@@ -113,7 +113,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
     }
 
     pub(super) fn on_query_event(&mut self, cx: &mut Context<'_, Self>, event: Event) {
-        let Some(QueryHost { listener, .. }) = self.host_mut() else { return };
+        let Some(QueryHook { listener, .. }) = self.hook_mut() else { return };
         match event {
             Event::Probe(member) => {
                 self.call_swim(cx, |swim, cx| cx.send(member, swim::Message::Ping { seq: PROBE_SEQ, digest: swim.digest() }));
@@ -137,8 +137,8 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
         }
         let message = DirectMessage { port: PORT, payload };
         let sent = self.call_unicast(cx, |unicast, cx| unicast.send_unmetered(cx, to, message, timeout));
-        match (sent.expect("queries enable direct messages"), self.host_mut::<QueryHost>()) {
-            (Ok(stream), Some(host)) => _ = host.transfers.insert(stream, transfer),
+        match (sent.expect("queries enable direct messages"), self.hook_mut::<QueryHook>()) {
+            (Ok(stream), Some(hook)) => _ = hook.transfers.insert(stream, transfer),
             (sent, _) => self.report_transfer(cx, transfer, sent.map(drop)),
         }
     }

@@ -1,6 +1,6 @@
 //! Custom protocols: user-defined protocols that run alongside a node's built-in ones.
 //!
-//! The composition cannot name the protocol's type, so [`Guest`] erases it. Messages pass through the composition as
+//! The composition cannot name the protocol's type, so [`AnyProtocol`] erases it. Messages pass through the composition as
 //! bytes and timers as indices. Events go directly to a callback that the user supplies.
 
 use crate::context::{Batch, Context, PersistError, Receipt, Sink};
@@ -19,9 +19,9 @@ use std::time::Duration;
 pub const FIRST_TAG: u8 = 128;
 
 /// A type-erased protocol, with the name that nodes use to find the peers that also run it.
-pub struct Guest {
+pub struct AnyProtocol {
     name: Arc<str>,
-    host: Box<dyn ErasedProtocol>,
+    inner: Box<dyn ErasedProtocol>,
 }
 
 /// An encoded message of a custom protocol, starting with its tag.
@@ -36,13 +36,13 @@ pub struct Timer(usize);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Event {}
 
-impl Guest {
+impl AnyProtocol {
     /// Wraps `protocol`, whose message tags must be at least [`FIRST_TAG`]. Its events go to `on_event` during the turn.
-    pub fn new<P>(name: impl Into<Arc<str>>, protocol: P, on_event: impl FnMut(P::Event) + Send + 'static) -> Guest
+    pub fn new<P>(name: impl Into<Arc<str>>, protocol: P, on_event: impl FnMut(P::Event) + Send + 'static) -> AnyProtocol
     where
         P: Protocol<Message: Wire, Timer: Send> + Send + 'static,
     {
-        Guest { name: name.into(), host: Box::new(Host { protocol, timers: Vec::new(), on_event: Box::new(on_event) }) }
+        AnyProtocol { name: name.into(), inner: Box::new(Typed { protocol, timers: Vec::new(), on_event: Box::new(on_event) }) }
     }
 
     /// Returns the protocol's name.
@@ -52,7 +52,7 @@ impl Guest {
 
     /// Returns the wrapped protocol, or `None` if it is not of type `P`.
     pub fn protocol<P: Protocol + 'static>(&self) -> Option<&P> {
-        self.host.any().downcast_ref::<Host<P>>().map(|host| &host.protocol)
+        self.inner.any().downcast_ref::<Typed<P>>().map(|inner| &inner.protocol)
     }
 
     /// Runs a command on the wrapped protocol. Returns `None` if it is not of type `P`.
@@ -60,7 +60,7 @@ impl Guest {
     where
         P: Protocol<Message: Wire> + 'static,
     {
-        Some(self.host.any_mut().downcast_mut::<Host<P>>()?.turn(cx, f))
+        Some(self.inner.any_mut().downcast_mut::<Typed<P>>()?.turn(cx, f))
     }
 }
 
@@ -77,31 +77,31 @@ enum Callback<'a, 'b> {
 }
 
 trait ErasedProtocol: Send {
-    fn dispatch(&mut self, cx: &mut Context<'_, Guest>, callback: Callback<'_, '_>);
+    fn dispatch(&mut self, cx: &mut Context<'_, AnyProtocol>, callback: Callback<'_, '_>);
     fn any(&self) -> &dyn Any;
     fn any_mut(&mut self) -> &mut dyn Any;
 }
 
-struct Host<P: Protocol> {
+struct Typed<P: Protocol> {
     protocol: P,
     /// The active timers. A slot is freed when its timer fires or is cancelled.
     timers: Vec<Option<P::Timer>>,
     on_event: Box<dyn FnMut(P::Event) + Send>,
 }
 
-impl<P: Protocol<Message: Wire>> Host<P> {
-    fn turn<R>(&mut self, cx: &mut Context<'_, Guest>, f: impl FnOnce(&mut P, &mut Context<'_, P>) -> R) -> R {
-        let Host { protocol, timers, on_event } = self;
+impl<P: Protocol<Message: Wire>> Typed<P> {
+    fn turn<R>(&mut self, cx: &mut Context<'_, AnyProtocol>, f: impl FnOnce(&mut P, &mut Context<'_, P>) -> R) -> R {
+        let Typed { protocol, timers, on_event } = self;
         let mut sink = EncodingSink::<P> { outer: &mut *cx.sink, timers, on_event };
         f(protocol, &mut Context { now: cx.now, wall: cx.wall, rng: &mut *cx.rng, peers: cx.peers, sink: &mut sink })
     }
 }
 
-impl<P> ErasedProtocol for Host<P>
+impl<P> ErasedProtocol for Typed<P>
 where
     P: Protocol<Message: Wire, Timer: Send> + Send + 'static,
 {
-    fn dispatch(&mut self, cx: &mut Context<'_, Guest>, callback: Callback<'_, '_>) {
+    fn dispatch(&mut self, cx: &mut Context<'_, AnyProtocol>, callback: Callback<'_, '_>) {
         match callback {
             Callback::Start => self.turn(cx, |p, cx| p.on_start(cx)),
             Callback::Message(from, Message(bytes)) => match P::Message::decode(&mut Reader::new(&bytes)) {
@@ -132,7 +132,7 @@ where
 
 /// The sink of a wrapped protocol. It encodes messages and maps timers to indices.
 struct EncodingSink<'a, P: Protocol> {
-    outer: &'a mut dyn Sink<Guest>,
+    outer: &'a mut dyn Sink<AnyProtocol>,
     timers: &'a mut Vec<Option<P::Timer>>,
     on_event: &'a mut (dyn FnMut(P::Event) + Send),
 }
@@ -217,34 +217,34 @@ impl<M: Wire> Offer<M> for EncodingRoom<'_, '_> {
     }
 }
 
-impl Protocol for Guest {
+impl Protocol for AnyProtocol {
     type Message = Message;
     type Timer = Timer;
     type Event = Event;
 
     fn on_start(&mut self, cx: &mut Context<'_, Self>) {
-        self.host.dispatch(cx, Callback::Start);
+        self.inner.dispatch(cx, Callback::Start);
     }
     fn on_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: Message) {
-        self.host.dispatch(cx, Callback::Message(from, message));
+        self.inner.dispatch(cx, Callback::Message(from, message));
     }
     fn on_timer(&mut self, cx: &mut Context<'_, Self>, timer: Timer) {
-        self.host.dispatch(cx, Callback::Timer(timer));
+        self.inner.dispatch(cx, Callback::Timer(timer));
     }
     fn on_peer(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, change: Change) {
-        self.host.dispatch(cx, Callback::Peer(peer, change));
+        self.inner.dispatch(cx, Callback::Peer(peer, change));
     }
     fn on_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, event: StreamEvent) {
-        self.host.dispatch(cx, Callback::Stream(stream, event));
+        self.inner.dispatch(cx, Callback::Stream(stream, event));
     }
     fn on_stored(&mut self, cx: &mut Context<'_, Self>, receipt: Receipt, outcome: Result<(), PersistError>) {
-        self.host.dispatch(cx, Callback::Stored(receipt, outcome));
+        self.inner.dispatch(cx, Callback::Stored(receipt, outcome));
     }
     fn on_pause(&mut self, cx: &mut Context<'_, Self>, lost: Duration) {
-        self.host.dispatch(cx, Callback::Pause(lost));
+        self.inner.dispatch(cx, Callback::Pause(lost));
     }
     fn fill(&mut self, cx: &mut Context<'_, Self>, to: Outlet, room: &mut Room<'_, Message>) {
-        self.host.dispatch(cx, Callback::Fill(to, room));
+        self.inner.dispatch(cx, Callback::Fill(to, room));
     }
 }
 

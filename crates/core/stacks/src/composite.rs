@@ -2,7 +2,7 @@
 
 mod announcements;
 mod arrival;
-mod hosts;
+mod hooks;
 mod lifecycle;
 mod outlook;
 mod queries;
@@ -11,7 +11,7 @@ pub(crate) mod shared;
 pub(crate) use announcements::{AGGREGATE_KEY, KV_KEY, PROTOCOLS_KEY};
 #[cfg(feature = "state")]
 pub(crate) use announcements::{REVISION_KEY, StateHooks};
-pub(crate) use hosts::Host;
+pub(crate) use hooks::TurnHook;
 
 use crate::arrival::Arrivals;
 use crate::carrier::Carrier;
@@ -25,7 +25,7 @@ use bruit_aggregate::{self as aggregate, Aggregate};
 use bruit_events::Events;
 use bruit_hyparview::HyParView;
 use bruit_kv::{self as kv, Kv};
-use bruit_proto::guest::Guest;
+use bruit_proto::custom::AnyProtocol;
 use bruit_proto::{Change, Context, Origin, Part, PeerId, Peers, Protocol, Rng, StreamId, Time, Wiring};
 use bruit_query::Queries;
 use bruit_ring::agreement::Agreement;
@@ -39,17 +39,17 @@ use std::marker::PhantomData;
 /// A stack that runs further protocols next to [`Core`], on the same sockets.
 ///
 /// `Q` is always present. It is the history protocol in an agent and in the library's node; a program that assembles its own
-/// stack can use a custom protocol instead. `R` (endpoint state), [`Aggregate`], [`Kv`] and a [`Guest`] (a type-erased custom
+/// stack can use a custom protocol instead. `R` (endpoint state), [`Aggregate`], [`Kv`] and a [`AnyProtocol`] (a type-erased custom
 /// protocol) are optional.
 ///
 /// All protocols take their peers from Core's membership and are notified of its changes. They do not depend on each other.
-pub struct Beside<Q: Protocol, R: Protocol = Never> {
+pub struct Composite<Q: Protocol, R: Protocol = Never> {
     pub(crate) core: Core,
     core_rng: Rng,
-    own: Q,
-    own_rng: Rng,
-    also: Slot<R>,
-    pub(crate) guest: Slot<Guest>,
+    required: Q,
+    required_rng: Rng,
+    optional: Slot<R>,
+    pub(crate) custom: Slot<AnyProtocol>,
     aggregate: Slot<Aggregate>,
     kv: Slot<Kv>,
     pub(crate) agreement: Slot<Agreement>,
@@ -59,7 +59,7 @@ pub struct Beside<Q: Protocol, R: Protocol = Never> {
     queries: Slot<Queries>,
     pub(crate) lifecycle: Slot<Lifecycle>,
     extensions: Extensions,
-    hosts: hosts::Hosts<Self>,
+    hooks: hooks::Hooks<Self>,
     state_hooks: Option<announcements::StateHooks<R>>,
     has_announced: bool,
     /// Present if a feature depends on the endpoint state of all members.
@@ -82,11 +82,11 @@ pub type Watcher = Box<dyn FnMut(kv::Event) + Send>;
 pub trait Mailbox: Send {
     /// Handles an incoming direct message. Returns whether it was accepted.
     fn take(&mut self, from: PeerId, message: DirectMessage) -> bool;
-    /// Handles the delivery result of a message sent with [`Beside::send`].
+    /// Handles the delivery result of a message sent with [`Composite::send`].
     fn done(&mut self, id: StreamId, outcome: Result<(), Undelivered>);
 }
 
-/// An event of a [`Beside`] stack.
+/// An event of a [`Composite`] stack.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Event<E, F = Never> {
     /// An event of [`Core`].
@@ -98,16 +98,16 @@ pub enum Event<E, F = Never> {
 }
 
 compose_with_core! {
-    [impl [Q: Protocol, R: Protocol] Beside<Q, R>, tells Event<Q::Event, R::Event>,
+    [impl [Q: Protocol, R: Protocol] Composite<Q, R>, tells Event<Q::Event, R::Event>,
      says [Own = Q, Also = R] and Core(core::Event), seats at, fills [Events, Swim, Own, Also, Guest, Kv, Ring, Unicast], on the wire;]
     core at [core], indices [3 under [0, 0], required by on_swim_message] [4 under [0, 1]] [5 under [0, 2]] [9];
     // Columns: accessor, field, RNG, peers, tags, and the index, which is also the storage key prefix.
     /// The protocol `Q`: history, or a custom protocol.
-    Own: <Own = Q> = call_own, [own], [own_rng], [by core.swim.full_membership()], [tags!(history) | tags!(user)], 1;
+    Own: <Own = Q> = call_required, [required], [required_rng], [by core.swim.full_membership()], [tags!(history) | tags!(user)], 1;
     /// The protocol `R`: endpoint state.
-    Also: <Also = R> = call_also, [also.protocol], [also.rng], [core.swim], [tags!(state)], 2, optional;
+    Also: <Also = R> = call_optional, [optional.protocol], [optional.rng], [core.swim], [tags!(state)], 2, optional;
     /// A type-erased custom protocol.
-    Guest: Guest = call_guest, [guest.protocol], [guest.rng], [guest.peers], [tags!(user)], 6, optional;
+    Guest: AnyProtocol = call_custom, [custom.protocol], [custom.rng], [custom.peers], [tags!(user)], 6, optional;
     /// Cluster-wide aggregation.
     Aggregate: Aggregate = call_aggregate, [aggregate.protocol], [aggregate.rng], [aggregate.peers], [tags!(aggregate)], 7, optional;
     /// The key-value store.
@@ -127,12 +127,12 @@ compose_with_core! {
 }
 
 /// The [`Part`] through which commands reach [`Core`] as a unit. Messages and timers bypass it, because each of Core's protocols
-/// is a part of [`Beside`] in its own right.
+/// is a part of [`Composite`] in its own right.
 #[derive(Debug)]
 pub struct InCore<Q, R = Never>(PhantomData<(Q, R)>);
 
 impl<Q: Protocol, R: Protocol> Part for InCore<Q, R> {
-    type Whole = Beside<Q, R>;
+    type Whole = Composite<Q, R>;
     type Of = Core;
     type Said = Said<Q::Event, R::Event>;
     const LANE: u8 = 0;
@@ -166,27 +166,27 @@ impl<Q: Protocol, R: Protocol> Part for InCore<Q, R> {
     }
 }
 
-impl<Q: Protocol> Beside<Q> {
-    /// Creates a stack of `core` and the protocol `own`. `seed` seeds the random streams of the protocols outside `core`.
-    pub fn new(seed: u64, core: Core, own: Q) -> Beside<Q> {
-        Beside::with(seed, core, own, None)
+impl<Q: Protocol> Composite<Q> {
+    /// Creates a stack of `core` and the protocol `required`. `seed` seeds the random streams of the protocols outside `core`.
+    pub fn new(seed: u64, core: Core, required: Q) -> Composite<Q> {
+        Composite::with(seed, core, required, None)
     }
 }
 
-impl<Q: Protocol, R: Protocol> Beside<Q, R> {
-    /// Creates a stack like [`new`](Beside::new), with an optional second protocol `also`.
-    pub fn with(seed: u64, core: Core, own: Q, also: Option<R>) -> Self {
+impl<Q: Protocol, R: Protocol> Composite<Q, R> {
+    /// Creates a stack like [`new`](Composite::new), with an optional second protocol `optional`.
+    pub fn with(seed: u64, core: Core, required: Q, optional: Option<R>) -> Self {
         let me = core.swim().me().id();
         let rng = |name| Rng::named(seed, me, name);
-        let mut also_slot = Slot::empty(rng("also"));
-        also_slot.protocol = also;
-        Beside {
+        let mut optional_slot = Slot::empty(rng("also"));
+        optional_slot.protocol = optional;
+        Composite {
             core,
             core_rng: rng("core"),
-            own,
-            own_rng: rng("own"),
-            also: also_slot,
-            guest: Slot::empty(rng("guest")),
+            required,
+            required_rng: rng("own"),
+            optional: optional_slot,
+            custom: Slot::empty(rng("guest")),
             aggregate: Slot::empty(rng("aggregate")),
             kv: Slot::empty(rng("kv")),
             agreement: Slot::empty(rng("ring")),
@@ -195,7 +195,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
             queries: Slot::empty(rng("queries")),
             lifecycle: Slot::empty(rng("lifecycle")),
             extensions: Extensions,
-            hosts: hosts::Hosts::default(),
+            hooks: hooks::Hooks::default(),
             state_hooks: None,
             has_announced: false,
             arrivals: None,
@@ -211,9 +211,9 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
     /// The protocol's peers are the members that announce it in endpoint state, or all members if the stack has no endpoint
     /// state.
     #[must_use]
-    pub fn with_guest(mut self, guest: Guest) -> Self {
-        self.guest.peers = Participants::new((PROTOCOLS_KEY, guest.name().clone()));
-        self.guest.protocol = Some(guest);
+    pub fn with_custom(mut self, custom: AnyProtocol) -> Self {
+        self.custom.peers = Participants::new((PROTOCOLS_KEY, custom.name().clone()));
+        self.custom.protocol = Some(custom);
         self
     }
 
@@ -231,7 +231,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
     }
 
     /// Sends aggregation queries to all members, as if there were no endpoint state. The node still announces that it takes part.
-    /// Call this after [`with_aggregate`](Beside::with_aggregate).
+    /// Call this after [`with_aggregate`](Composite::with_aggregate).
     #[must_use]
     pub fn aggregating_over_all_members(mut self) -> Self {
         self.aggregate.peers.includes_all = true;
@@ -271,8 +271,8 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
 
     /// Installs endpoint state and the hooks that access it. Call this before the node starts.
     #[cfg(feature = "state")]
-    pub(crate) fn install_state(&mut self, also: R, state_hooks: StateHooks<R>) {
-        self.also.protocol = Some(also);
+    pub(crate) fn install_state(&mut self, optional: R, state_hooks: StateHooks<R>) {
+        self.optional.protocol = Some(optional);
         self.state_hooks = Some(state_hooks);
     }
 
@@ -282,18 +282,18 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
     }
 
     /// Returns the protocol `Q`.
-    pub fn own(&self) -> &Q {
-        &self.own
+    pub fn required(&self) -> &Q {
+        &self.required
     }
 
     /// Returns the protocol `R`, if it is present.
-    pub fn also(&self) -> Option<&R> {
-        self.also.get()
+    pub fn optional(&self) -> Option<&R> {
+        self.optional.get()
     }
 
     /// Returns the custom protocol, if there is one of type `P`.
-    pub fn guest<P: Protocol + 'static>(&self) -> Option<&P> {
-        self.guest.get()?.protocol()
+    pub fn custom<P: Protocol + 'static>(&self) -> Option<&P> {
+        self.custom.get()?.protocol()
     }
 
     /// Runs a command on [`Core`], for example
@@ -315,25 +315,25 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
     }
 
     /// Runs a command on the protocol `Q`.
-    pub fn in_own<T>(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut Q, &mut Context<'_, Q>) -> T) -> T {
-        let result = self.call_own(cx, f);
+    pub fn in_required<T>(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut Q, &mut Context<'_, Q>) -> T) -> T {
+        let result = self.call_required(cx, f);
         self.drain(cx);
         result
     }
 
     /// Runs a command on the protocol `R`. Returns `None` if it is absent.
-    pub fn in_also<T>(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut R, &mut Context<'_, R>) -> T) -> Option<T> {
-        let result = self.call_also(cx, f);
+    pub fn in_optional<T>(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut R, &mut Context<'_, R>) -> T) -> Option<T> {
+        let result = self.call_optional(cx, f);
         self.drain(cx);
         result
     }
 
     /// Runs a command on the custom protocol. Returns `None` if there is none of type `P`.
-    pub fn in_guest<P, T>(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut P, &mut Context<'_, P>) -> T) -> Option<T>
+    pub fn in_custom<P, T>(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut P, &mut Context<'_, P>) -> T) -> Option<T>
     where
         P: Protocol<Message: bruit_proto::Wire> + 'static,
     {
-        let result = self.call_guest(cx, |guest, cx| guest.command(cx, f)).flatten();
+        let result = self.call_custom(cx, |custom, cx| custom.command(cx, f)).flatten();
         self.drain(cx);
         result
     }
@@ -371,7 +371,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
         result
     }
 
-    /// Sends a direct message with [`Unicast::send`]. Returns `None` if the stack has no [mailbox](Beside::with_mailbox).
+    /// Sends a direct message with [`Unicast::send`]. Returns `None` if the stack has no [mailbox](Composite::with_mailbox).
     pub fn send(
         &mut self,
         cx: &mut Context<'_, Self>,
@@ -391,7 +391,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
         self.agreement.get()
     }
 
-    /// Requests the ring version of `peer`. The response appears in [`agreement`](Beside::agreement).
+    /// Requests the ring version of `peer`. The response appears in [`agreement`](Composite::agreement).
     pub fn request_ring_report(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
         self.call_ring(cx, |agreement, cx| agreement.request_version(cx, peer));
     }
@@ -427,7 +427,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
 
     fn on_unicast(&mut self, cx: &mut Context<'_, Self>, event: unicast::Event) {
         let incoming = if let unicast::Event::Came(stream, _, message) = &event { Some((*stream, message.port)) } else { None };
-        let accepted = self.run_hosts(|hosts, stack| hosts.iter_mut().find_map(|host| host.on_direct_message(stack, cx, &event)));
+        let accepted = self.run_hooks(|hooks, stack| hooks.iter_mut().find_map(|hook| hook.on_direct_message(stack, cx, &event)));
         let accepted = accepted.or_else(|| self.unicast.emit(event));
         let Some((stream, port)) = incoming else { return };
         self.call_unicast(cx, |unicast, cx| match accepted {
@@ -439,11 +439,11 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
 
     /// Synchronises the protocols with each other and processes their queued events in order. Every entry point calls this last.
     pub(crate) fn drain(&mut self, cx: &mut Context<'_, Self>) {
-        if self.hosts.are_running {
-            self.hosts.have_acted = true;
+        if self.hooks.are_running {
+            self.hooks.have_acted = true;
             return;
         }
-        // Hosts send and persist, which `fill` must not. They act on its events in a turn of their own.
+        // Hooks send and persist, which `fill` must not. They act on its events in a turn of their own.
         if cx.is_filling() {
             if !self.wiring.is_drained() {
                 self.dispatch(cx);
@@ -468,12 +468,12 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
             if self.refresh_outlook(cx) {
                 self.dispatch(cx);
             }
-            self.run_hosts(|hosts, stack| {
-                for host in hosts {
-                    host.advance(stack, cx);
+            self.run_hooks(|hooks, stack| {
+                for hook in hooks {
+                    hook.advance(stack, cx);
                 }
             });
-            if !std::mem::take(&mut self.hosts.have_acted) && self.wiring.is_drained() {
+            if !std::mem::take(&mut self.hooks.have_acted) && self.wiring.is_drained() {
                 return;
             }
         }
@@ -490,9 +490,9 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
                 Event::Also(event) => self.on_state_event(cx, event),
                 _ => {}
             }
-            self.run_hosts(|hosts, stack| {
-                for host in hosts {
-                    host.on_event(stack, cx, &event);
+            self.run_hooks(|hooks, stack| {
+                for hook in hooks {
+                    hook.on_event(stack, cx, &event);
                 }
             });
             cx.notify(event);
@@ -525,8 +525,8 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
         self.invalidate_outlook();
         self.update_revision(peer);
         self.update_arrival(peer, cx.now);
-        self.call_own(cx, |own, cx| own.on_peer(cx, peer, change));
-        self.call_also(cx, |also, cx| also.on_peer(cx, peer, change));
+        self.call_required(cx, |required, cx| required.on_peer(cx, peer, change));
+        self.call_optional(cx, |optional, cx| optional.on_peer(cx, peer, change));
         self.notify_announced_protocols(cx, peer, change);
         self.call_unicast(cx, |unicast, cx| unicast.on_peer(cx, peer, change));
         self.notify_queries(cx, peer, change);

@@ -1,6 +1,6 @@
 //! Connects the lifecycle to membership, whose pings carry its probes and which keeps the missing members.
 
-use super::{Beside, Message, at};
+use super::{Composite, Message, at};
 use crate::extension::Extension;
 use crate::lifecycle::{Answer, Lifecycle, Offer, Probe, Request};
 use bruit_proto::{Context, Origin, Path, PeerId, Peers, Protocol, Wire};
@@ -9,7 +9,7 @@ use bruit_swim::{self as swim, MissingMember, Swim};
 /// The maximum size of the records in a list of missing members: half a frame. It shortens only lists with very large tags.
 const MAX_LIST_BYTES: usize = 128 * 1024;
 
-impl<Q: Protocol, R: Protocol> Beside<Q, R> {
+impl<Q: Protocol, R: Protocol> Composite<Q, R> {
     /// Runs `f` on the lifecycle, which may read the member list.
     pub(crate) fn in_lifecycle(
         &mut self,

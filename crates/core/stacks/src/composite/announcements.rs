@@ -1,6 +1,6 @@
 //! Announcements in endpoint state: which optional protocols a member runs, and which wire revision it understands.
 
-use super::Beside;
+use super::Composite;
 use super::shared::SharedKeyHooks;
 use crate::arrival::{Arrival, Received};
 use crate::participants::{Capability, Participants};
@@ -48,9 +48,9 @@ macro_rules! announced {
     };
 }
 
-impl<Q: Protocol, R: Protocol> Beside<Q, R> {
+impl<Q: Protocol, R: Protocol> Composite<Q, R> {
     const ANNOUNCED: [Announced<Self>; 3] =
-        [announced!(guest, call_guest), announced!(aggregate, call_aggregate), announced!(kv, call_kv)];
+        [announced!(custom, call_custom), announced!(aggregate, call_aggregate), announced!(kv, call_kv)];
 
     /// Publishes this node's announcements in its first turn.
     pub(super) fn announce_capabilities(&mut self, cx: &mut Context<'_, Self>) {
@@ -64,7 +64,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
             capabilities.insert(0, (REVISION_KEY, REVISION.to_string().into()));
         }
         for capability in capabilities {
-            self.call_also(cx, |also, cx| announce(also, cx, &capability));
+            self.call_optional(cx, |state, cx| announce(state, cx, &capability));
         }
     }
 
@@ -82,7 +82,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
 
     /// Copies the wire revision that `peer` has announced to the peer tables, where protocols read it.
     pub(super) fn update_revision(&mut self, peer: PeerId) {
-        let Some((state, hooks)) = self.also.get().zip(self.state_hooks.as_ref()) else { return };
+        let Some((state, hooks)) = self.optional.get().zip(self.state_hooks.as_ref()) else { return };
         let revision = (hooks.value)(state, peer, REVISION_KEY).and_then(|value| value.parse().ok()).unwrap_or(1);
         self.core.swim.set_revision(peer, revision);
         for protocol in &Self::ANNOUNCED {
@@ -120,7 +120,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
 
     /// Returns whether `peer` has announced `capability`. Without endpoint state, every member is assumed to have it.
     pub(super) fn has_capability(&self, peer: PeerId, (key, value): &Capability) -> bool {
-        let state = self.also.get().zip(self.state_hooks.as_ref());
+        let state = self.optional.get().zip(self.state_hooks.as_ref());
         state.is_none_or(|(state, hooks)| (hooks.value)(state, peer, key) == Some(value))
             || (*key == KV_KEY && self.arrival(peer) == Arrival::PublishesNone { runs_kv: true })
     }

@@ -1,7 +1,7 @@
 //! Computes the key-value store's [`Outlook`] from membership and endpoint state: whether members that are not among its replicas
 //! may hold data.
 
-use super::Beside;
+use super::Composite;
 use crate::arrival::Arrival;
 use bruit_kv::Outlook;
 use bruit_proto::{Change, Context, Duration, PeerId, Peers, Protocol, Time};
@@ -13,7 +13,7 @@ const REFRESH_INTERVAL: Duration = Duration::from_millis(100);
 /// The interval at which the store is told of members that answer only over TCP.
 const DATAGRAM_TEST_INTERVAL: Duration = Duration::from_secs(1);
 
-impl<Q: Protocol, R: Protocol> Beside<Q, R> {
+impl<Q: Protocol, R: Protocol> Composite<Q, R> {
     /// Calls [`Kv::hand_over`](bruit_kv::Kv::hand_over), taking failed members into account. Does nothing without the store.
     pub fn hand_over_kv(&mut self, cx: &mut Context<'_, Self>, timeout: Duration) {
         let outlook = self.outlook();

@@ -8,7 +8,7 @@ mod control;
 mod snapshot;
 
 #[allow(deprecated)]
-pub use crate::deprecated::sharing::{LongZone, Sharer, Shares, Standing, Unknown};
+pub use crate::deprecated::ring_membership::{LongZone, Sharer, Shares, Standing, Unknown};
 pub use bruit_ring::{RingStatus, UnknownStatus};
 pub use claim::CLAIMS;
 pub use control::{DRAIN_PORT, RoleListener, drain_message};
@@ -154,7 +154,7 @@ impl Full {
     fn publish_ring_status(&mut self, cx: &mut Context<'_, Self>, status: RingStatus, config: &Config) -> Result<(), Refused> {
         self.update_claim(cx, status, config)?;
         let value = config.serves.map_or_else(|| status.to_string(), |at| format!("{status} {at}"));
-        self.in_also(cx, |state, cx| state.announce(cx, KEY, &value)).expect("the ring needs endpoint state")?;
+        self.in_state(cx, |state, cx| state.announce(cx, KEY, &value)).expect("the ring needs endpoint state")?;
         Ok(())
     }
 

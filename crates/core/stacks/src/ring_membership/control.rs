@@ -2,7 +2,7 @@
 
 use super::{Config, RingStatus};
 use crate::Full;
-use crate::beside::{Host, at};
+use crate::composite::{TurnHook, at};
 use crate::lifecycle::Phase;
 use bruit_proto::{Context, Duration, PeerId, Peers, Restored, Time};
 use bruit_ring::control::{Control, Discovery, FAULT_DURATION, Role};
@@ -22,12 +22,12 @@ pub fn drain_message(within: Duration) -> [u8; 8] {
     u64::try_from(within.as_millis()).unwrap_or(u64::MAX).to_be_bytes()
 }
 
-struct RingHost {
+struct RingHook {
     config: Arc<Config>,
     reported: Role,
 }
 
-impl Host<Full> for RingHost {
+impl TurnHook<Full> for RingHook {
     fn on_direct_message(&mut self, full: &mut Full, cx: &mut Context<'_, Full>, event: &unicast::Event) -> Option<bool> {
         let unicast::Event::Came(_, _, DirectMessage { port: DRAIN_PORT, payload }) = event else { return None };
         let Ok(millis) = payload[..].try_into() else { return Some(false) };
@@ -40,7 +40,7 @@ impl Host<Full> for RingHost {
     }
 }
 
-impl RingHost {
+impl RingHook {
     /// Carries out the decisions of ring control. Returns `false` if endpoint state refused one.
     fn carry_out(&mut self, full: &mut Full, cx: &mut Context<'_, Full>) -> bool {
         let is_tick = full.control_mut().take_tick();
@@ -83,7 +83,7 @@ impl Full {
     ) -> Full {
         let control = Control::new(configured, &restored.part::<at::RingControl<Full>>());
         self.ring_control.install(control, Box::new(move |role| listener(&role)));
-        self.add_host(RingHost { config, reported: Role::default() });
+        self.add_hook(RingHook { config, reported: Role::default() });
         self.track_arrivals();
         self
     }
@@ -98,7 +98,7 @@ impl Full {
 
     /// Returns the node's ring control, if it is a member of the ring.
     pub fn ring_control(&self) -> Option<&Control> {
-        self.ring_control.get().filter(|_| self.host::<RingHost>().is_some())
+        self.ring_control.get().filter(|_| self.hook::<RingHook>().is_some())
     }
 
     /// Returns whether the node has discovered the cluster, and awaits the endpoint state of no member. Until then its ring may
@@ -125,7 +125,7 @@ impl Full {
         }
         let wanted =
             self.with_ring_control(cx, |control, cx| control.command(cx, status, drain)).expect("the node is a ring member");
-        if self.with_host(cx, RingHost::carry_out) == Some(true) {
+        if self.with_hook(cx, RingHook::carry_out) == Some(true) {
             return Ok(wanted);
         }
         self.with_ring_control(cx, Control::withdraw);
@@ -134,7 +134,7 @@ impl Full {
     }
 
     fn control_mut(&mut self) -> &mut Control {
-        self.ring_control.get_mut().expect("the host is added together with the control")
+        self.ring_control.get_mut().expect("the hook is added together with the control")
     }
 
     fn live_others(&self) -> impl Iterator<Item = PeerId> {

@@ -1,7 +1,7 @@
 //! Connects [`Arrivals`] to membership and endpoint state, and sends and answers its queries.
 
 use super::announcements::StateHooks;
-use super::{Beside, Message};
+use super::{Composite, Message};
 use crate::arrival::{Arrival, Arrivals, Evidence, Sources};
 use crate::extension::Extension;
 use crate::lifecycle::Lifecycle;
@@ -51,7 +51,7 @@ impl<R: Protocol> Sources for Parts<'_, R> {
     }
 }
 
-impl<Q: Protocol, R: Protocol> Beside<Q, R> {
+impl<Q: Protocol, R: Protocol> Composite<Q, R> {
     /// Makes the node track the arrival of endpoint state. Call this before it starts.
     pub(crate) fn track_arrivals(&mut self) {
         self.arrivals = Some(Arrivals::new());
@@ -69,7 +69,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
 
     fn parts(&self) -> Option<Parts<'_, R>> {
         let hooks = self.state_hooks.as_ref()?;
-        Some(Parts { swim: self.core.swim(), lifecycle: self.lifecycle.get()?, state: self.also.get()?, hooks })
+        Some(Parts { swim: self.core.swim(), lifecycle: self.lifecycle.get()?, state: self.optional.get()?, hooks })
     }
 
     /// Runs `f` on the tracker, if the node has both a tracker and endpoint state.
@@ -122,7 +122,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
 
     /// Answers a query, unless this node has endpoint state, which is its own answer.
     pub(super) fn on_state_query(&mut self, cx: &mut Context<'_, Self>, from: Origin, session: u64) {
-        if self.also.get().is_none() && session == self.core.swim().me().record.session() {
+        if self.optional.get().is_none() && session == self.core.swim().me().record.session() {
             cx.reply(from.path, Message::Extension(Extension::NoState { session, runs_kv: self.kv.get().is_some() }));
         }
     }
