@@ -72,8 +72,8 @@ impl<T> ChecksumIndex<T> {
             *block = Block::new(std::mem::take(&mut block.entries));
             self.blocks.insert(at + 1, rest);
             if i > MAX_BLOCK_LEN / 2 {
-                at = at + 1;
-                i = i - MAX_BLOCK_LEN / 2;
+                at += 1;
+                i -= MAX_BLOCK_LEN / 2;
             }
         }
         let block = &mut self.blocks[at];
@@ -91,7 +91,7 @@ impl<T> ChecksumIndex<T> {
         loop {
             let block = self.blocks.get_mut(at)?;
             let Some(entry) = block.entries.get(i) else {
-                at = at + 1;
+                at += 1;
                 i = 0;
                 continue;
             };

@@ -62,7 +62,7 @@ impl Failures {
             self.suppressed += 1;
         } else {
             self.recent.push((now, failure));
-            self.unread = self.unread + 1;
+            self.unread += 1;
             self.suppressed = 0;
         }
     }

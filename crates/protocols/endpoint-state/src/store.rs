@@ -183,7 +183,7 @@ impl<S: Spread> State<S> {
         let mut unpublished = Vec::new();
         let mut last = None;
         for (key, writer, value) in self.table.store_cache.values(self.store.mirror_cursor.as_ref()).take(MIRROR_BATCH) {
-            checked = checked + 1;
+            checked += 1;
             last = Some(key.clone());
             let is_current = |(_, other): (PeerId, &Value)| other.stamp >= value.stamp;
             if self.is_publisher_for(cx, writer) && !self.table.published(key).any(is_current) {

@@ -49,7 +49,7 @@ impl<S: Spread> Events<S> {
             let is_missing = self.store.find(*id).is_none();
             if is_missing && *at <= now && due.len() < MAX_REQUESTS {
                 *at = now + self.config.quiet / ATTEMPTS_PER_QUIET;
-                *attempts = *attempts + 1;
+                *attempts += 1;
                 due.push(*id);
             }
             is_missing && *attempts < MAX_ATTEMPTS

@@ -52,7 +52,7 @@ impl HyParView {
         let mark = self.mark(cx.now, true);
         let due = cx.now + self.config.answer;
         for link in self.links.iter_mut().filter(|link| which(link)) {
-            link.pings = link.pings + 1;
+            link.pings += 1;
             link.due = due;
             cx.send(link.descriptor.id(), Message::Ping(mark));
         }

@@ -125,8 +125,8 @@ impl KeyIndex {
             let from = rest.first().unwrap_or(&row).clone();
             self.blocks.insert(at + 1, Block::new(from.key_bytes(), rest));
             if i > half || is_last {
-                at = at + 1;
-                i = i - half;
+                at += 1;
+                i -= half;
             }
         }
         self.blocks[at].insert(i, row);

@@ -58,8 +58,8 @@ fn bound(n: f64, loss: f64, k: u32, miss: f64) -> f64 {
         if a < least && b < least {
             break;
         }
-        low = low + 1.0;
-        high = high - 1.0;
+        low += 1.0;
+        high -= 1.0;
     }
     sum
 }

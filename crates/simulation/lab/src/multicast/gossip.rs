@@ -34,7 +34,7 @@ pub fn gossip(n: u32, loss_ppm: u32, crash_ppm: u32, seed: u64) -> Outcome {
     let mut remaining = missed(&mut epidemic);
     while remaining > 0 && cycles < 100 {
         epidemic.step();
-        cycles = cycles + 1;
+        cycles += 1;
         remaining = missed(&mut epidemic);
     }
     let sent: Vec<u64> = epidemic.cycles().protocols().map(|rumor| rumor.counters().told).collect();

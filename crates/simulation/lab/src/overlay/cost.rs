@@ -88,7 +88,7 @@ pub fn cost(nodes: u32, settle: u32, loss_ppm: u32, seed: u64, threads: u32) -> 
             if i >= WARMUP_ITEMS {
                 let (_, lacking, last) = progress.get();
                 slowest = slowest.max(last.since(start));
-                missed = missed + lacking;
+                missed += lacking;
             }
         }
         (slowest.as_secs_f64() * 1e3, missed)

@@ -58,7 +58,7 @@ impl Plot {
             let entry_width = SAMPLE + width(&curve.name) + 14.0;
             if x + entry_width > page_width - 12.0 && x > 24.0 {
                 x = 24.0;
-                y = y + 22.0;
+                y += 22.0;
             }
             sample(svg, curve, [x, y - 4.5], SAMPLE - 8.0);
             svg.text(x + SAMPLE, y, Anchor::Start, "", &curve.name);

@@ -317,7 +317,7 @@ fn transmit(net: &mut NetContext<'_>, peer: u32, item: Out) -> (Option<(Segment,
                     let rest = bytes.split_off(sent);
                     return ((sent > 0).then_some((Segment::Data(bytes), queued)), Some(Out::Bytes(rest)));
                 };
-                sent = sent + payload;
+                sent += payload;
                 queued = delay;
             }
             (Some((Segment::Data(bytes), queued)), None)

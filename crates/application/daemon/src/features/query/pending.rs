@@ -85,7 +85,7 @@ impl PendingQueries {
         let mut table = self.table();
         let pending = table.unclaimed(id)?;
         if pending.query.is_cancelled() {
-            for pending in table.queries.remove(id) {
+            if let Some(pending) = table.queries.remove(id) {
                 refuse(pending.query, "it was cancelled");
             }
             return Err(unknown(id));
